@@ -13,6 +13,7 @@ from typing import Any
 import click
 
 from rashomon.cli.compose.choice import Guess
+from rashomon.cli.compose.ports import database_at
 from rashomon.cli.compose.summary import (
     describe_choice,
     describe_services,
@@ -293,7 +294,10 @@ def _read_compose_file(path: Path, replicas: str | None) -> ReplicaSetup:
     chosen = [project.services[name] for name in names]
     click.echo(" ".join(describe_choice(guess, chosen, is_guessed=not replicas and ",".join(names) == default)))
     database = database_of(chosen[0]) if chosen[0] in guess.databases else None
-    used = [] if chosen[0] in guess.databases else guess.databases_of(chosen[0]) or guess.stores_of(chosen)
+    port = guess.port_of(chosen[0])
+    if database is None and port in chosen[0].ports and (database := database_at(port)):
+        click.echo(f"Their port {port} is that of {database.title}. If they speak another protocol, use --client.")
+    used = [] if database or chosen[0] in guess.databases else guess.databases_of(chosen[0]) or guess.stores_of(chosen)
     started = project.started(names)
     compose = ComposeSetup(project, guess, chosen, [service for service in used if service.name in started])
     systems = (database.client, database.title.lower()) if database else ()

@@ -6,6 +6,7 @@ import re
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from itertools import takewhile
 from typing import NamedTuple
 
 from rashomon.examples.candidates import may_be_operation
@@ -88,10 +89,19 @@ def has_server(example: CommandExample) -> bool:
     return SERVER.search(f"{example.call} {example.path}") is not None
 
 
-def borrow_server(example: CommandExample, donor: CommandExample) -> CommandExample:
-    """Give a command that names no server the arguments with which another command names one."""
-    if has_server(example) or example.is_session or donor.is_session:
+def borrow_server(example: CommandExample, donors: Sequence[CommandExample]) -> CommandExample:
+    """Give a command that names no server the arguments with which the first suitable donor names one."""
+    if has_server(example) or example.is_session:
         return example
+    changed = (_with_server_of(donor, example) for donor in donors if not donor.is_session)
+    return next((replace(other, as_shown=example) for other in changed if other is not example), example)
+
+
+def _words_before_verb(example: CommandExample) -> list[str]:
+    return list(takewhile(lambda word: not may_be_operation(word), example.route.split("/")))
+
+
+def _with_server_of(donor: CommandExample, example: CommandExample) -> CommandExample:
     words = ARGUMENT.findall(donor.path)
     places = [index for index, word in enumerate(words) if SERVER.search(word)]
     if not places:
@@ -103,6 +113,8 @@ def borrow_server(example: CommandExample, donor: CommandExample) -> CommandExam
     if may_be_operation(server):
         return example
     follows_verb = may_be_operation(" ".join(words[:first]))
+    if follows_verb and may_be_operation(example.path) and _words_before_verb(donor) != _words_before_verb(example):
+        return example  # the option belongs to another group of subcommands, as in `shard update 4 --owner=ADDRESS`
     if follows_verb and places[-1] == len(words) - 1:
         return replace(example, path=f"{example.path} {server}")
     verb, _, rest = example.path.partition(" ")

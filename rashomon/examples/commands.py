@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import math
 import re
 import shlex
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from itertools import accumulate, takewhile
 from pathlib import PurePath
 from typing import NamedTuple
 
@@ -16,19 +16,22 @@ from rashomon.examples.command_servers import borrow_server, has_server, join_ar
 from rashomon.examples.curl import (
     ASSIGNMENT,
     MAX_COMMANDS,
+    PRINTERS,
+    SEPARATOR,
     FoundExamples,
-    as_typed,
     expand,
     find_credentials,
+    printed_by,
     shell_words,
 )
 from rashomon.examples.curl_options import MAX_COMMAND_LENGTH, LeftOut
 from rashomon.examples.example import ARGUMENT, CommandExample
+from rashomon.examples.short_options import passwords_in_short_options
 from rashomon.examples.vocabulary import CREDENTIAL
+from rashomon.harness.pasted_text import as_typed, split_prompt, without_list_mark
 from rashomon.harness.systems.executables.command_operations import split_command
 from rashomon.harness.systems.redact import PASSWORD_IN_URL
 
-_PRINTERS = ("echo", "printf")
 _OMITTED_STARTERS = ("sudo", "env", "go", "cargo")
 """The programs that a labelled line loses before the name of the client. Any other program is started."""
 _MAX_TYPED_WORDS = 8
@@ -39,8 +42,9 @@ _PROMPT = re.compile(r"\s*(?:\S+ ){0,2}?\S*?(?:([>»]) *|(?:\]:?|[^\s#]#|[$%]) +
 _CONNECT = re.compile(r"(?i)(?:connect|open)(?: \S+){1,2}$")
 _ASKED_VALUE = re.compile(r"(?i)\s*[a-z ]*value ?[:>?] *(\S+)\s*")
 _INLINE_CODE = re.compile(r"`([^`]+)`")
-_SEPARATOR = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|\$\([^()]*\))|(&&|;|\|)""")
-"""Matches a quoted text, or else the end of a command, which is its group."""
+_OPEN_QUOTE = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^'"\\#]|(?<=\S)#)*+(?!(?<=\w)'\w)['"]""", re.DOTALL)
+"""Matches a command up to a quote that is never closed, unless that is an apostrophe or in a comment."""
+_MAX_LINES_OF_QUOTE = 40
 _VARIABLE = re.compile(r"(?!PATH=|HOME=|LD_)[A-Z_][A-Z\d_]*=(?:[^/$]|(?<=:)//)*")
 """Matches an assignment that can configure a program, but cannot select other code."""
 _UNNAMED_BUILD = re.compile(r"\b(?:cargo run(?: --release| -[rq]| --quiet)* --|go run (?:\.|main\.go)) ")
@@ -64,19 +68,20 @@ class _Call(NamedTuple):
 def find_commands(text: str, program: str, is_own_host: Callable[[str], bool]) -> FoundExamples:
     """Return the examples that call a program, which may have arguments of its own, as in `python3 client.py`."""
     reader = CommandReader(shlex.split(program), is_own_host)
-    for number, line in joined_lines(as_typed(text)):
+    for number, line in joined_lines(as_typed(text), reader.mentions_program):
         if len(reader.examples) >= MAX_COMMANDS:
             reader.found.left_out.append(f"everything after line {number}: the limit is {MAX_COMMANDS} commands")
             break
         reader.read(number, line[:MAX_COMMAND_LENGTH])
     for example in reader.examples:
         example.method = method_of_command(example)
-    operations = (
-        example for example in reader.examples if may_be_operation(example.path) and not is_administration(example)
-    )
-    donor = next(filter(has_server, operations), None)
+    donors = [
+        example
+        for example in reader.examples
+        if may_be_operation(example.path) and has_server(example) and not is_administration(example)
+    ]
     for example in reader.examples:
-        example = borrow_server(example, donor) if donor else example
+        example = borrow_server(example, donors)
         if (
             reader.found.add_unless_administration(example)
             and example.path.count(" <") > 2
@@ -88,8 +93,28 @@ def find_commands(text: str, program: str, is_own_host: Callable[[str], bool]) -
     return reader.found
 
 
-def joined_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield each line with its number, joined with the lines that continue it."""
+def joined_lines(text: str, is_command: Callable[[str], bool]) -> Iterator[tuple[int, str]]:
+    """Yield each line with its number, joined with the lines that continue it, or that close the quotes of a command.
+
+    A line break within quotes becomes a space, because a description has each command on one line.
+    """
+    lines = list(_joined_at_backslashes(text))
+    index = 0
+    while index < len(lines):
+        number, line = lines[index]
+        index += 1
+        if len(line) <= MAX_COMMAND_LENGTH and is_command(line) and _OPEN_QUOTE.match(line):
+            following = (other.removeprefix("> ").strip() for _, other in lines[index : index + _MAX_LINES_OF_QUOTE])
+            parts = takewhile(lambda part: not (is_command(part) or part.startswith("```")), following)
+            for count, joined in enumerate(accumulate(parts, "{} {}".format, initial=line)):
+                if not _OPEN_QUOTE.match(joined):
+                    line = joined
+                    index += count
+                    break
+        yield number, line
+
+
+def _joined_at_backslashes(text: str) -> Iterator[tuple[int, str]]:
     parts: list[str] = []
     for number, line in enumerate([*text.split("\n"), ""], 1):
         line = line.removeprefix("> ") if parts else line
@@ -115,18 +140,25 @@ class CommandReader:
         self.examples: list[CommandExample] = []
         self.found = FoundExamples()
 
+    def mentions_program(self, line: str) -> bool:
+        return any(map(self.is_program, line.split()))
+
     def read_assignment(self, line: str) -> None:
         for name, value in ASSIGNMENT.findall(line):
             self.values[name] = expand(value, self.values)
             if "export " in line:
                 self._exported[name] = self.values[name]
 
+    def split_pipe(self, text: str) -> tuple[str | None, list[str]]:
+        """Return what `echo` or `printf` sends to the command of a labelled line, and its words. Raises `LeftOut`."""
+        find_credentials(text, self.values, self.found.credentials)
+        pipe = next((match for match in SEPARATOR.finditer(text) if match[1] == "|"), None)
+        piped = printed_by(self._words_of(text[: pipe.start()])) if pipe else None
+        return piped, self._words_of(text[pipe.end() :] if pipe and piped else text, is_exact=True)
+
     def exact_call(self, number: int, text: str) -> CommandExample:
         """Return the command of a labelled line, which may also call another program. Raises `LeftOut`."""
-        find_credentials(text, self.values, self.found.credentials)
-        pipe = next((match for match in _SEPARATOR.finditer(text) if match[1] == "|"), None)
-        piped = _printed_by(self._words_of(text[: pipe.start()])) if pipe else None
-        words = self._words_of(text[pipe.end() :] if pipe and piped else text, is_exact=True)
+        piped, words = self.split_pipe(text)
         variables, others = split_command(shlex.join(words))
         exported = [f"{name}={value}" for name, value in self._exported.items()]
         if not others:
@@ -188,7 +220,7 @@ class CommandReader:
     def _calls(self, text: str) -> Iterator[_Call]:
         piped = None
         position = 0
-        ends = [match for match in _SEPARATOR.finditer(text) if match[1]]
+        ends = [match for match in SEPARATOR.finditer(text) if match[1]]
         for end in [*ends, None]:
             command = text[position : end.start() if end else len(text)]
             if self._name in command:
@@ -198,16 +230,16 @@ class CommandReader:
             words = self._words_of(self._without_prompt(command))
             if (call := self._as_call(words, piped)) and not self._is_prose(words, call):
                 yield call
-            piped = _printed_by(words) if end and end[1] == "|" else None
+            piped = printed_by(words) if end and end[1] == "|" else None
             position = end.end() if end else 0
 
     def _without_prompt(self, command: str) -> str:
         """Return a command without the words before its program that a shell could not read, such as `(venv)` or `>`."""
-        words = ARGUMENT.findall(command)
+        words = ARGUMENT.findall(split_prompt(without_list_mark(command))[1])
         if "%" in words[1:3]:  # the prompt of zsh has the directory, which may be named like the program
             words = words[words.index("%") + 1 :]
-        index = next((index for index, word in enumerate(words) if self.is_program(word) or word in _PRINTERS), 0)
-        if not words or words[index] in _PRINTERS:
+        index = next((index for index, word in enumerate(words) if self.is_program(word) or word in PRINTERS), 0)
+        if not words or words[index] in PRINTERS:
             return " ".join(words[index:])
         plain = [word for word in words[:index] if "=" in word or set(word).isdisjoint("'()<>#`")]
         return " ".join([*plain, words[index].replace("\\", "/"), *words[index + 1 :]])
@@ -247,6 +279,8 @@ class CommandReader:
         """Return a call with placeholders for its server. Raises `LeftOut`."""
         words = [*call.variables, *call.arguments]
         self._find_named_credentials(number, words)
+        for password in passwords_in_short_options(program[-1], call.arguments):
+            self._add_credential(number, "password", password)
         if any(map(_UNIX_SOCKET.search, words)):
             raise LeftOut("it names a Unix socket, which may lead to your own server")
         variables = with_one_server(call.variables, self._is_own_host)
@@ -322,17 +356,3 @@ def typed_in(start: CommandExample, line: str, number: int) -> CommandExample:
     return replace(
         start, line=number, path=line, body=None, call=start.request, is_session=True, server_list=server_list
     )
-
-
-def _printed_by(words: Sequence[str]) -> str | None:
-    """Return the output of a simple `echo` or `printf`, or None for another command."""
-    if not words or words[0] not in _PRINTERS:
-        return None
-    options = [word for word in words[1:] if re.fullmatch(r"-[ne]+", word)]
-    text = " ".join(word for word in words[1:] if word not in options)
-    if words[0] == "printf" and words[2:] and (slots := words[1].count("%s")):
-        text = words[1] * math.ceil(len(words[2:]) / slots)
-        for argument in words[2:]:
-            text = text.replace("%s", argument, 1)
-    has_newline = words[0] == "echo" and not any("n" in option for option in options)
-    return text.replace("\\n", "\n").replace("\\r", "\r") + ("\n" if has_newline else "")

@@ -26,7 +26,7 @@ class Credential:
     def pattern(self) -> re.Pattern[str]:
         """Matches the credential in a request of a description."""
         spellings = (escape_variables(self.value), quote(self.value, ""))
-        return re.compile(rf"(?<!\w)({'|'.join(map(re.escape, spellings))})(?!\w)")
+        return re.compile(rf"(?:(?<!\w)|(?<=\s-[A-Za-z]))({'|'.join(map(re.escape, spellings))})(?!\w)")
 
 
 @dataclass

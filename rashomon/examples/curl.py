@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import shlex
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from rashomon.examples.administration import is_administration, is_deletion
@@ -14,6 +15,7 @@ from rashomon.examples.credentials import Credentials
 from rashomon.examples.curl_options import MAX_COMMAND_LENGTH, CurlCommand, LeftOut
 from rashomon.examples.example import Example
 from rashomon.examples.vocabulary import CREDENTIAL
+from rashomon.harness.pasted_text import as_typed
 
 MAX_COMMANDS = 500
 _START = re.compile(r"(?<![\w./-])(?:/usr/bin/)?curl(?:\.exe)?(?=[ \t])")
@@ -29,7 +31,10 @@ _QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""")
 _JSON_BLOCK = re.compile(r"```json\s*(\{[^`]*\})\s*```[^`]{0,200}```[^`]*\Z")
 """Matches the block of JSON that directly precedes the block of a command."""
 _CAPTION = re.compile(r"#(.*)\n.*\Z")
-_TYPOGRAPHY = str.maketrans("\u2018\u2019\u201c\u201d\u00a0", "''\"\" ", "\u200b\ufeff")
+SEPARATOR = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|\$\([^()]*\))|(&&|;|\|)""")
+"""Matches a quoted text, or else the end of a command, which is its group."""
+PRINTERS = ("echo", "printf")
+_PRINTING_BEFORE_PIPE = re.compile(r"""\b((?:echo|printf) (?:'[^']*'|"[^"]*"|[^\n|;&'"])*)\|[\s\\]*\Z""")
 
 
 @dataclass
@@ -47,6 +52,11 @@ class FoundExamples:
 
     def add(self, example: Example) -> None:
         (self.deletions if is_deletion(example) else self.usable).append(example)
+
+    def as_shown(self) -> FoundExamples:
+        """Return the commands without the servers that they have borrowed from other commands."""
+        usable = [example.as_shown or example for example in self.usable]
+        return replace(self, usable=usable, deletions=[example.as_shown or example for example in self.deletions])
 
     def add_unless_administration(self, example: Example) -> bool:
         """Add an example, or else say why it is left out. Returns whether it was added."""
@@ -77,8 +87,11 @@ def find_examples(text: str, directory: Path, is_own_host: Callable[[str], bool]
         find_credentials(" ".join(words), variables, found.credentials)
         before = text[max(0, position - MAX_COMMAND_LENGTH) : position]
         payload = "".join(_JSON_BLOCK.findall(before))
+        printing = _PRINTING_BEFORE_PIPE.search(before)
+        piped = printed_by([expand(word, variables) for word in shell_words(printing[1])]) if printing else None
         try:
-            command = CurlCommand(line, [expand(word, variables) for word in words], directory, found.credentials)
+            words = [expand(word, variables) for word in words]
+            command = CurlCommand(line, words, directory, found.credentials, piped)
             example = command.example(is_own_host, payload)
         except LeftOut as reason:
             found.left_out.append(f"line {line}: {reason}")
@@ -89,11 +102,6 @@ def find_examples(text: str, directory: Path, is_own_host: Callable[[str], bool]
         if found.add_unless_administration(example):
             found.remarks += [f"line {line}: {remark}" for remark in command.remarks]
     return found
-
-
-def as_typed(text: str) -> str:
-    """Return a text with plain quotes, spaces and line breaks."""
-    return text.replace("\r\n", "\n").translate(_TYPOGRAPHY)
 
 
 def find_credentials(command: str, variables: dict[str, str], credentials: Credentials) -> None:
@@ -144,3 +152,17 @@ def shell_words(text: str, is_exact: bool = False) -> Iterator[str]:
 def expand(word: str, variables: dict[str, str]) -> str:
     """Fill in the variables that have a value, and leave the others as they are."""
     return _VARIABLE.sub(lambda match: variables.get(match[1] or match[2]) or match[3] or match[0], word)
+
+
+def printed_by(words: Sequence[str]) -> str | None:
+    """Return the output of a simple `echo` or `printf`, or None for another command."""
+    if not words or words[0] not in PRINTERS:
+        return None
+    options = [word for word in words[1:] if re.fullmatch(r"-[ne]+", word)]
+    text = " ".join(word for word in words[1:] if word not in options)
+    if words[0] == "printf" and words[2:] and (slots := words[1].count("%s")):
+        text = words[1] * math.ceil(len(words[2:]) / slots)
+        for argument in words[2:]:
+            text = text.replace("%s", argument, 1)
+    has_newline = words[0] == "echo" and not any("n" in option for option in options)
+    return text.replace("\\n", "\n").replace("\\r", "\r") + ("\n" if has_newline else "")

@@ -56,12 +56,18 @@ class LeftOut(Exception):
 
 
 class CurlCommand:
-    def __init__(self, line: int, words: list[str], directory: Path, credentials: Credentials) -> None:
-        """`@file` names a file in `directory`. The command's credentials are added to `credentials`. Raises `LeftOut`."""
+    def __init__(
+        self, line: int, words: list[str], directory: Path, credentials: Credentials, piped: str | None
+    ) -> None:
+        """`@file` names a file in `directory`, and `@-` is `piped`. The command's credentials are added to `credentials`.
+
+        Raises `LeftOut`.
+        """
         if sum(map(len, words)) > MAX_COMMAND_LENGTH:
             raise LeftOut(f"it has more than {MAX_COMMAND_LENGTH:,} characters")
         self._line = line
         self._directory = directory
+        self._piped = piped
         self._credentials = credentials
         self._options = list(_options(words))
         self._given = dict(self._options)
@@ -153,8 +159,10 @@ class CurlCommand:
 
     def _read(self, name: str, substitute: str = "") -> str:
         """Return the content of a small file below the directory. Other files may hold the user's secrets."""
-        if name == "-":
-            raise LeftOut("its body comes from standard input")
+        if name in ("-", "/dev/stdin"):
+            if self._piped is None:
+                raise LeftOut("its body comes from standard input")
+            return self._filled(_SUBSTITUTION, self._piped.strip())
         try:
             path = (self._directory / name).resolve()
             is_hidden = any(part.startswith(".") for part in path.relative_to(self._directory.resolve()).parts)

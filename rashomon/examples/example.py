@@ -39,6 +39,8 @@ class Example:
     """What the user says that the request does, such as `read`. The request then has placeholders, or their marks."""
     has_quoted_value: bool = field(default=False, kw_only=True)
     """Whether a labelled request sends its value as a JSON string."""
+    as_shown: Example | None = field(default=None, kw_only=True, compare=False, repr=False)
+    """The command before it was given the server of another command, if it was."""
 
     def with_all_servers(self) -> Example:
         return self

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -13,12 +14,21 @@ from pydantic import ValidationError
 
 from rashomon.examples.command_servers import with_one_server
 from rashomon.examples.commands import CommandReader, joined_lines, typed_in
-from rashomon.examples.curl import ASSIGNMENT, FoundExamples, as_typed, expand, find_credentials, shell_words
-from rashomon.examples.curl_options import CurlCommand, LeftOut
+from rashomon.examples.curl import ASSIGNMENT, FoundExamples
+from rashomon.examples.curl_options import MAX_COMMAND_LENGTH, CurlCommand, LeftOut
 from rashomon.examples.example import ARGUMENT, CommandExample, Example
 from rashomon.examples.lines import LabelledLines
+from rashomon.examples.queues import ACKNOWLEDGMENT_LIMIT
 from rashomon.examples.request_words import MARK_BY_PLACEHOLDER, has_json, placeholders_of, template_of
 from rashomon.harness.errors import BadInput
+from rashomon.harness.pasted_text import (
+    DASH_PROBLEM,
+    as_typed,
+    has_typographic_dash,
+    split_prompt,
+    without_backticks,
+    without_list_mark,
+)
 from rashomon.harness.systems.executables.templates import placeholders_in
 
 ARGUMENTS_BY_LABEL = {
@@ -34,6 +44,7 @@ ARGUMENTS_BY_LABEL = {
     "dequeue": ("key",),
 }
 _QUEUE_LABELS = {"enqueue", "dequeue"}
+_ACKNOWLEDGMENT_LABEL = re.compile(r"(?i)(receive|reserve|n?ack\w*) *:")
 _REPEATABLE_LABELS = {"session", "setup"}
 _GENERAL_PLACEHOLDERS = {"host", "port", "request_id", "request_number"}
 _NUMBER_BY_PLACEHOLDER = {name: f"90715344862{index}" for index, name in enumerate(MARK_BY_PLACEHOLDER)}
@@ -45,28 +56,40 @@ class _FileLine(NamedTuple):
     label: str
     """The label, or "" if the line has none."""
     text: str
+    is_listed: bool = False
+    """Whether the line has a bullet or a number."""
+
+
+def _split_label(line: str) -> tuple[str, str]:
+    """Return the label of a line, or an empty string, and its request. A label may be in bold."""
+    line = without_list_mark(line)
+    start, _, rest = line.partition(":")
+    label = start.strip("* \t").lower()
+    if label not in ARGUMENTS_BY_LABEL:
+        return "", split_prompt(line)[1]
+    request = without_backticks(rest.removeprefix("**").strip() if start.startswith("**") else rest.strip())
+    return label, split_prompt(request)[1]
 
 
 def _lines_of(text: str) -> Iterator[_FileLine]:
-    for number, line in joined_lines(as_typed(text)):
-        start, _, rest = line.partition(":")
-        if (label := start.strip().lower()) in ARGUMENTS_BY_LABEL:
-            yield _FileLine(number, label, rest.strip().removeprefix("$ "))
-        elif line.strip() and not line.lstrip().startswith(("#", "```")):
-            yield _FileLine(number, "", line.strip().removeprefix("$ "))
+    for number, line in joined_lines(as_typed(text), lambda line: bool(_split_label(line)[0])):
+        label, request = _split_label(line)
+        if label or (request and not request.startswith(("#", "```"))):
+            yield _FileLine(number, label, request, without_list_mark(line) != line.strip())
 
 
 def has_labels(text: str) -> bool:
     """Return whether a text consists of labelled lines. A README may have a few lines that only look like them."""
     lines = [line for line in _lines_of(text) if not ASSIGNMENT.match(line.text)]
-    labelled = [line for line in lines if line.label]
+    labelled = [line for line in lines if line.label or _ACKNOWLEDGMENT_LABEL.match(line.text)]
     has_placeholder = any("{key}" in line.text or "{value}" in line.text for line in labelled)
-    return has_placeholder and (bool(lines[0].label) or 2 * len(labelled) >= len(lines))
+    begins_with_label = bool(labelled) and lines[0] is labelled[0] and not lines[0].is_listed
+    return has_placeholder and (begins_with_label or 2 * len(labelled) >= len(lines))
 
 
 def remarks_on_ignored_labels(text: str) -> list[str]:
     """Return a remark if a text without `has_labels` was probably meant to have them."""
-    labels = {line.label or line.text.lstrip("-* ").partition(":")[0] for line in _lines_of(text)}
+    labels = {line.label for line in _lines_of(text)}
     if _problem_of_labels(labels & ARGUMENTS_BY_LABEL.keys()):
         return []
     return ["the labels are ignored: begin every line with its label, and write {key} and {value} in the requests"]
@@ -93,6 +116,8 @@ def read_labelled(text: str, path: Path, program: str, is_own_host: Callable[[st
 
 def _problem_of_labels(labels: set[str]) -> str | None:
     if labels & _QUEUE_LABELS:
+        if "delete" in labels:
+            return f"describes a queue, which has no `delete:`. {ACKNOWLEDGMENT_LIMIT}"
         if others := sorted(labels - _QUEUE_LABELS - {"setup", "leader"}):
             return f"describes a queue, which has no `{others[0]}:`. Remove that line"
         lacking = _QUEUE_LABELS - labels
@@ -116,8 +141,10 @@ class _LabelReader:
     def read(self, line: _FileLine) -> None:
         if line.label and not line.text:
             raise LeftOut(f"`{line.label}:` has no request: write it on the same line")
-        if any(word.startswith(("\u2013", "\u2014")) and word[1:] for word in ARGUMENT.findall(line.text)):
-            raise LeftOut("an option begins with a typographic dash: write `-` or `--`")
+        if len(line.text) > MAX_COMMAND_LENGTH:
+            raise LeftOut(f"it has more than {MAX_COMMAND_LENGTH:,} characters: shorten it, or call a script")
+        if has_typographic_dash(line.text):
+            raise LeftOut(DASH_PROBLEM)
         line = line._replace(text=ARGUMENT.sub(lambda word: self._split_variable(word[0]), line.text))
         if line.label == "session":
             self._read_session(line)
@@ -127,6 +154,8 @@ class _LabelReader:
             self.found.usable.append(example)
         elif ASSIGNMENT.match(line.text):
             self._commands.read_assignment(line.text)
+        elif _ACKNOWLEDGMENT_LABEL.match(line.text):
+            raise LeftOut(f"a queue has only the labels `enqueue:` and `dequeue:`. {ACKNOWLEDGMENT_LIMIT}")
         elif self._has_program and not self.found.usable and self._calls_program(line):
             self._read_session(line)
         else:
@@ -163,13 +192,10 @@ class _LabelReader:
         text = line.text
         for name, number in _NUMBER_BY_PLACEHOLDER.items():
             text = text.replace(f"{{{name}}}", number)
-        program, *words = shell_words(text, is_exact=True)
+        piped, (program, *words) = self._commands.split_pipe(text)
         if not self._commands.is_program(program):
             raise LeftOut("it does not call `curl`: name the client program with --command")
-        variables = self._commands.values
-        find_credentials(text, variables, self.found.credentials)
-        words = [expand(word, variables) for word in words]
-        command = CurlCommand(line.number, words, self._directory, self.found.credentials)
+        command = CurlCommand(line.number, words, self._directory, self.found.credentials, piped)
         if (example := command.example(self._is_own_host, "")) is None:
             raise LeftOut("it has no URL: add one, such as localhost:8000/kv/{key}")
         self.found.remarks += [f"line {line.number}: {remark}" for remark in command.remarks]

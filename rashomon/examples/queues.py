@@ -6,8 +6,10 @@ If the requests have no `{key}`, all keys lead to one queue, which may hold the 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+import re
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from rashomon.examples.example import CommandExample
@@ -27,6 +29,16 @@ _DELIVERY_SECONDS = 1.5
 _POLL_SECONDS = 0.05
 _MAX_DELIVERIES = 3
 """A value that one replica returns this often is not being removed."""
+REDELIVERY_SECONDS = 5.0
+"""How long dequeued values must stay away."""
+_LEASE_SECONDS = 35.0
+"""The same, if a response seems to have a receipt. Many queues deliver a value again after 30 seconds."""
+_RECEIPT = re.compile(r"(?i)receipt|(?<![a-z])(lease|ack.?(id|token)|lock|reserv)|visib|delivery.?(tag|id)")
+_REDELIVERY_POLL_SECONDS = 0.5
+ACKNOWLEDGMENT_LIMIT = (
+    "A receive with a separate acknowledgment cannot be learned. Use a request that does both, or write a client class "
+    "whose `dequeue` sends both"
+)
 
 
 def _drain(
@@ -76,7 +88,10 @@ def check_queue_names(lines: LabelledLines, is_running: bool) -> None:
 
 
 def _problem_as_queue(sender: ExampleSender, section: Mapping[str, Any], writer: str, reader: str) -> str | None:
-    """Return a problem unless a queue keeps two values, and each dequeue removes one. The queue is then empty."""
+    """Return a problem unless a queue keeps two values, and each dequeue removes one. The queue is then empty.
+
+    Raises `BadInput` if the values return later, because another attempt would fare no better.
+    """
     key = sender.new_key()
     values = [sender.new_value(), sender.new_value()]
     for value in values:
@@ -89,7 +104,22 @@ def _problem_as_queue(sender: ExampleSender, section: Mapping[str, Any], writer:
         return f"two values did not come out one at a time ({dequeues[0]}). A dequeue must take a single value"
     if dequeues[-1].response is None:
         return f"an empty queue got {dequeues[-1]}. A dequeue must not wait for a value"
+    has_receipt = any(_RECEIPT.search(str(dequeue.response.body)) for dequeue in dequeues if dequeue.response)
+    seconds = _LEASE_SECONDS if has_receipt else REDELIVERY_SECONDS
+    if _are_redelivered(partial(sender.send, reader, section, "read", key), values, seconds):
+        raise BadInput(f"the dequeued values were delivered again within {seconds:g} s. {ACKNOWLEDGMENT_LIMIT}")
     return None
+
+
+def _are_redelivered(dequeue: Callable[[], Attempt], values: Collection[int], seconds: float) -> bool:
+    """Return whether all values return in time. A queue that delivers at least once may repeat one by chance."""
+    awaited = list(values)
+    deadline = timing.monotonic() + seconds
+    while awaited and timing.monotonic() < deadline:
+        timing.sleep(_REDELIVERY_POLL_SECONDS)
+        result = dequeue().outcome.result
+        awaited = [value for value in awaited if value != result]
+    return not awaited
 
 
 def survey_queue(

@@ -69,6 +69,25 @@ def said(services: str, files: dict[str, str] | None = None, *options: str) -> s
     return result.output
 
 
+@pytest.mark.parametrize(
+    ("image", "dependency"),
+    [("clickhouse/clickhouse-keeper", ""), ("zookeeper", "depends_on: [k1]"), ("acme/quorum", "depends_on: [k1]")],
+)
+def test_the_coordinators_of_a_database_are_not_its_replicas(image: str, dependency: str) -> None:
+    servers = [f"s{number}: {{image: clickhouse/clickhouse-server, {dependency}}}" for number in (1, 2)]
+    coordinators = [f"k{number}: {{image: {image}, expose: [2181]}}" for number in (1, 2, 3)]
+    assert replicas_of(guessed("\n".join([*coordinators, *servers]))) == "s1 s2"
+
+
+@pytest.mark.parametrize(
+    ("port", "title"), [(5432, "PostgreSQL"), (3306, "MySQL"), (6379, "Redis"), (9042, "Cassandra")]
+)
+def test_the_port_of_a_database_gets_no_http_client(port: int, title: str) -> None:
+    output = said("\n".join(f"node{number}: {{image: acme/node, expose: [{port}]}}" for number in (1, 2, 3)))
+    assert f"is that of {title}" in output
+    assert "http:" not in Path("store.yaml").read_text()
+
+
 def test_an_application_on_a_database() -> None:
     assert said(SHOP) == snapshot("""\
 Guessed from compose.yaml:

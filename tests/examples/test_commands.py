@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import shlex
+from subprocess import PIPE
 from types import SimpleNamespace
 
 import pytest
 from inline_snapshot import snapshot
 
 from rashomon.cli.init import init_command
+from rashomon.cli.new_system.examples import client_from_examples
+from rashomon.cli.new_system.replicas import ReplicaSetup
 from rashomon.examples.candidates import (
     cas_candidates,
     delete_candidates,
@@ -20,9 +23,11 @@ from rashomon.examples.command_sender import CommandExampleSender
 from rashomon.examples.commands import find_commands
 from rashomon.examples.forms import LearnedOperation, StoreForms
 from rashomon.examples.ignored_lines import IgnoredLines, UsualResponses
+from rashomon.examples.learning import LearnedDescription
 from rashomon.examples.sender import Attempt
 from rashomon.examples.variations import OMITTED, Variation, other_fields
 from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.executables.command_launcher import Launcher
 from rashomon.harness.systems.http.observed import ObservedResponse
 from rashomon.harness.systems.http.refusals import FormDifference
 from rashomon.node.protocol import Outcome
@@ -44,6 +49,8 @@ def likeliest(text, program="kv"):
     [
         ("kv put name Alice", "kv put {key} {value}"),
         ("$ ./bin/kv -addr :8001 put <key> <value>  # stores it", "kv -addr {host}:{port} put {key} {value}"),
+        ("\u279c  kv git:(main) ./kv put foo bar", "kv put {key} {value}"),
+        ("kv put foo 'b\nar'", "kv put {key} '{value}'"),
         ("Run `kv put foo bar` to write.", "kv put {key} {value}"),
         ('kv put greeting "hello $(whoami)" && rm -r data', "kv put {key} '{value}'"),
         (
@@ -165,6 +172,33 @@ def test_a_time_to_live_can_be_removed(option, name):
     write = likeliest(f"kv set foo bar {option}\nkv get foo")[0]
     assert other_fields(write).keys() == {name}
     assert Variation().replacing(name, OMITTED).apply(write).operation == {"request": "kv set {key} {value}"}
+
+
+def test_an_option_of_other_subcommands_is_not_borrowed():
+    write, _ = likeliest("kv set a 1\nkv get a\nkv shard update 4 --owner=localhost:8003")
+    assert write.operation == {"request": "kv set {key} {value}"}
+
+
+def test_a_write_that_fails_with_a_borrowed_server_is_tried_as_it_is_shown(tmp_path, monkeypatch):
+    tried = []
+
+    def learn(start, found, port):
+        tried.append(found.usable[0].request)
+        return LearnedDescription("", [], [], failure="it failed")
+
+    monkeypatch.setattr("rashomon.cli.new_system.examples._learn", learn)
+    path = tmp_path / "README"
+    path.write_text("true set a 1\ntrue get a\ntrue update 4 --owner=localhost:8003")
+    with pytest.raises(BadInput, match="it failed"):
+        client_from_examples(path, ReplicaSetup({"run": "server"}), None, program="true")
+    assert tried == ["true set a 1 --owner={host}:{port}", "true set a 1"]
+
+
+def test_a_program_gets_no_pager(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PSQL_PAGER", "less")
+    with Launcher(".", None).start(["sh", "-c", "echo $PAGER/$PSQL_PAGER"], {}, True, stdout=PIPE) as program:
+        assert program.stdout.read() == b"cat/\n"
 
 
 def test_a_password_becomes_a_variable():

@@ -33,6 +33,7 @@ def found_in(text, directory=Path("/nowhere")):
         "PORT=8000\nexport URL=\"http://localhost:$PORT\"\ncurl -m 5 -o out -X PUT ${URL}/kv/${KEY:-a} -d 'b c'; ls",
         '<code>curl.exe -X PUT $LEADER:8000/kv/a ^\n -d "b c" </code>',
         "curl -X PUT localhost:8000/kv/a -d @body.txt",
+        "$ echo 'b c' | \\\n  curl -X PUT localhost:8000/kv/a --data-binary @-",
     ],
 )
 def test_spellings_of_one_request(text, tmp_path):
@@ -58,7 +59,7 @@ def test_options_choose_the_method_and_the_headers():
         ),
         ("curl localhost@example.com/kv/a", snapshot("it is for example.com, which is not part of the project")),
         ("curl localhost:1/kv/$(date +%s) -d 1", snapshot("it needs the output of another command")),
-        ("echo 1 | curl localhost/kv/a -d @-", snapshot("its body comes from standard input")),
+        ("date | curl localhost/kv/a -d @-", snapshot("its body comes from standard input")),
         (
             "curl localhost/kv/a -d @/etc/passwd",
             snapshot("its body comes from /etc/passwd, which is not a small text file next to the examples"),

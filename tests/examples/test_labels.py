@@ -11,6 +11,7 @@ from rashomon.cli.init import init_command
 from rashomon.examples.forms import StoreForms
 from rashomon.examples.labels import has_labels, read_labelled, remarks_on_ignored_labels
 from rashomon.examples.lines import LabelledLines
+from rashomon.examples.short_options import passwords_in_short_options
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.http.observed import ObservedResponse
 
@@ -33,6 +34,15 @@ def read(text):
         (
             "S=localhost:81\nwrite: $ sudo kv -s $S \\\n {key} {value} # ok",
             {"request": "kv -s {host}:{port} {key} {value}"},
+        ),
+        ("1. write: kv {key} {value}", {"request": "kv {key} {value}"}),
+        ("- **write:** `kv {key} {value}`", {"request": "kv {key} {value}"}),
+        ("(1) write: ann@laptop kv % kv {key} {value}", {"request": "kv {key} {value}"}),
+        ("write: kv {key} '{\n {value}\n}' # it's", {"request": "kv {key} '{ {value} }'"}),
+        ("write: echo '[{value}]' | curl --json @- localhost/{key}", {"request": "POST /{key}", "body": ["{value}"]}),
+        (
+            "write: curl localhost/{key} -d'{\n> \"v\": {value}\n> }'",
+            {"request": "POST /{key}", "body": {"v": "{value}"}},
         ),
         ("write: other -d kv {key} {value} PX 9000", {"request": "other -d kv {key} {value} PX 9000"}),
         ("write: kv db://u@localhost:81?a {key} {value}", {"request": "kv db://u@{host}:{port}?a {key} {value}"}),
@@ -67,6 +77,17 @@ def test_a_line_becomes_its_request(text, expected):
             "wirte: kv {key} {value}",
             snapshot(
                 "lines.txt, line 1: it has no known label: begin it with one of `session:`, `setup:`, `create:`, `write:`, `read:`, `delete:`, `cas:`, `leader:`, `enqueue:`, `dequeue:`, or with `#`"
+            ),
+        ),
+        pytest.param(
+            "write: kv put {key} {value} " + "a" * 400_000,
+            snapshot("lines.txt, line 1: it has more than 4,000 characters: shorten it, or call a script"),
+            id="long",
+        ),
+        (
+            "enqueue: kv put {key} {value}\nreceive: kv get {key}\nack: kv ack {key}",
+            snapshot(
+                "lines.txt, line 2: a queue has only the labels `enqueue:` and `dequeue:`. A receive with a separate acknowledgment cannot be learned. Use a request that does both, or write a client class whose `dequeue` sends both"
             ),
         ),
         (
@@ -110,6 +131,8 @@ def test_a_wrong_line_is_named(text, message):
         "kv db://bob:hunter2@localhost:8001",
         "kv 'host=localhost password=hunter2'",
         "kv --user bob:hunter2",
+        "kv -P8001 -u bob -phunter2",
+        "kv -u bob -p hunter2",
         "kv --no-auth-warning --password hunter2",
         "kv\nsession: AUTH bob hunter2",
     ],
@@ -122,8 +145,29 @@ def test_only_the_password_becomes_a_variable(start):
     assert "hunter2" not in str(found.credentials.as_variables(write, is_command=True))
 
 
+@pytest.mark.parametrize(
+    ("command", "passwords"),
+    [
+        ("mysql -P3306 -pletmein", ["letmein"]),
+        ("/usr/bin/mariadb -p123456", ["123456"]),
+        ("redis-cli -p 6379 -a letmein", ["letmein"]),
+        ("kv -pTiger4Stripes set", ["Tiger4Stripes"]),
+        ("kv -a s3cret get", ["s3cret"]),
+        ("kv -psecret get", ["secret"]),
+        ("psql -U bob -P pager=off -p 5432 -w Shop2024", []),
+        ("mysql -p$PASSWORD", []),
+        ("kv -u bob -p 8001 -pretty -port=8001 -peers n1,n2 -a 127.0.0.1:8001 -p ./data1a -w 100ms -p set", []),
+        ("kv -a server1 -p profile", []),
+    ],
+)
+def test_a_short_option_may_have_a_password(command, passwords):
+    program, *arguments = command.split()
+    assert list(passwords_in_short_options(program, arguments)) == passwords
+
+
 def test_a_readme_may_have_a_line_that_looks_labelled():
     assert not has_labels("A store.\nIt has two routes.\nRead: GET /kv/{key}\ncurl localhost/kv/a")
+    assert not has_labels("# API\n- Read: GET /kv/{key}\nFor example:\ncurl localhost/kv/a")
 
 
 def test_labels_are_not_ignored_in_silence():

@@ -39,7 +39,8 @@ def init(tmp_path, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("examples", [LINES, "curl localhost:8000/put/foo -d bar\ncurl localhost:8000/get/foo\n"])
-def test_a_read_that_removes_its_value_is_learned_as_a_dequeue(init, tmp_path, examples):
+def test_a_read_that_removes_its_value_is_learned_as_a_dequeue(init, tmp_path, monkeypatch, examples):
+    monkeypatch.setattr("rashomon.examples.queues.REDELIVERY_SECONDS", 0.1)
     output, _ = init(examples)
     assert "empty queue" in output
     description = yaml.safe_load((tmp_path / "broker.yaml").read_text())
@@ -53,6 +54,7 @@ def test_a_read_that_removes_its_value_is_learned_as_a_dequeue(init, tmp_path, e
     [
         (LINES.replace("enqueue", "write").replace("dequeue", "read"), "label the lines `enqueue:` and `dequeue:`"),
         (LINES.replace("get", "peek"), "must also acknowledge or remove"),
+        (LINES.replace("get", "receive"), "separate acknowledgment cannot be learned"),
         (LINES.replace("get", "all"), "must take a single value"),
     ],
 )

@@ -63,6 +63,7 @@ class DaskMachines(ExitStack):
             ip route add {_HOST} via {network}.1
             mount -t tmpfs -o ro none {self._trial.results}
             {setup}
+            export PYTHONHASHSEED=6640  # as the nanny would
             exec {_DASK} worker {SCHEDULER} --host {network}.2 --nthreads 1 --no-nanny --no-dashboard
         """
         return self._start(name, script, "Registered to")

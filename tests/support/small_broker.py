@@ -1,6 +1,7 @@
 """A message broker over HTTP: `small_broker.py NAME`. n1 has the queues, and the other replicas decline every request.
 
-It delivers every seventh message twice. `$storage` is `file` or `memory`. The verbs `peek` and `all` are no dequeues.
+It delivers every seventh message twice. `$storage` is `file` or `memory`. The verbs `peek` and `all` are no dequeues,
+and the message of a `receive` returns after two seconds.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ class Broker(ThreadingHTTPServer):
             response = {"length": len(queue)}
         else:
             response = {"messages": queue[:] if verb == "all" else queue[:1]}
+            if verb == "receive":
+                threading.Timer(2, queue.extend, [response["messages"]]).start()
             if verb != "peek":
                 del queue[: len(response["messages"])]
         if self.file:
@@ -44,7 +47,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
         verb, _, name = self.path[1:].partition("/")
-        is_served = self.server.is_leader and verb in ("put", "get", "peek", "all")
+        is_served = self.server.is_leader and verb in ("put", "get", "peek", "all", "receive")
         with self.server.lock:
             response = self.server.perform(verb, name, body) if is_served else {"error": "not here"}
         data = json.dumps(response).encode()

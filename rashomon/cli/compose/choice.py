@@ -39,6 +39,8 @@ _STANDBY_SETTING = re.compile(
     r"|\b(MARIADB|MYSQL)_MASTER_HOST=|_MODE=(slave|replica|secondary)\b"
 )
 _ROLE_IN_NAME = re.compile(r"(?i)(primary|master|replica(?!t|s)|standby|slave|secondary)")
+_COORDINATOR = re.compile(r"\bclickhouse.keeper\b")
+_COORDINATING_DATABASES = ("ZooKeeper", "etcd", "Consul")
 _WEB_SERVERS = re.compile(r"\b(nginx|httpd|apache|caddy|traefik|wordpress|nextcloud)\b")
 
 
@@ -200,6 +202,17 @@ class Guess:
         is_alike = (_program(service), service.ports) == (_program(first), first.ports)
         return has_same_name or (is_alike and service.uses(first) == first.uses(service))
 
+    def _only_coordinates(self, group: Group) -> bool:
+        """Return whether a group is the coordination service of another database, as ZooKeeper is for ClickHouse."""
+        first = group[0]
+        if _COORDINATOR.search(first.base_image) and not database_of(first):
+            return any(other not in group for other in self.databases)
+        users = [other for other in self.databases if _title(other) != _title(first)]
+        if _title(first) in _COORDINATING_DATABASES:
+            return size_of([user for user in users if any(_refers_to(user, member) for member in group)]) > 1
+        is_unknown_cluster = first not in self.databases and size_of(group) > 1 and "build" not in first.keys
+        return is_unknown_cluster and any(member.name in user.dependencies() for user in users for member in group)
+
     def _rank(self, group: Group) -> tuple[int, ...]:
         first, size = group[0], size_of(group)
         role = self.roles[first.name]
@@ -213,6 +226,8 @@ class Guess:
             )
         else:
             likelihood = (3 if size > 1 else 0) if role is Role.UNKNOWN else -list(Role).index(role)
+        if self._only_coordinates(group):
+            likelihood = 0
         uses_database = any(service.uses(other) for service in group for other in self.databases if other not in group)
         names = [word in words_of(first.name) for word in images.APPLICATION_WORDS]
         has_port = bool(self.port_of(first)) or first.name in self._peers

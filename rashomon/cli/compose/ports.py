@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from rashomon.harness.systems.compose.format import ComposeService
-from rashomon.harness.systems.compose.images import Database
+from rashomon.harness.systems.compose.images import DATABASES, Database
 
 _FLAG = r"(?:^|[\s=])--port[= ]"
 _LINE = r"""^\s*port\s*[=: ]\s*["']?"""
@@ -35,6 +35,7 @@ _BEFORE_PORT = {
 }
 """For each database, the patterns that precede its port in a command, a variable or a file. The first match counts."""
 _SENTINEL_PORT = 26379
+_ALSO_USED_FOR_HTTP = (8000, 9000)
 
 
 def database_port(service: ComposeService, database: Database) -> int:
@@ -48,6 +49,12 @@ def database_port(service: ComposeService, database: Database) -> int:
     stated = [value for name, value in service.environment.items() if name == f"{database.title.upper()}_PORT"]
     exposed = [port for port in service.ports if str(port) in stated]
     return exposed[0] if exposed and database.port not in service.ports else database.port
+
+
+def database_at(port: int | None) -> Database | None:
+    """Return the database that usually has a port, unless HTTP is likely there. Of several, the last one is the plainest."""
+    matches = [database for database in DATABASES if database.port == port and database.client != "http"]
+    return matches[-1] if matches and port not in _ALSO_USED_FOR_HTTP else None
 
 
 def sentinel_port(service: ComposeService) -> int:

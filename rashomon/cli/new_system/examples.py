@@ -89,6 +89,9 @@ def client_from_examples(
     else:
         _say(f"Starting the cluster to try {commands} of {path}, also during a restart and a partition ...")
     learned = _learn(start, found, port)
+    if learned.failure and lines.first_writes[0].example.as_shown:
+        _say("The write has failed with the server of another command. Starting again, to try it as it is shown ...")
+        learned = _learn(start, found.as_shown(), port)
     if learned.failure:
         advice = f". {_ask_to_correct(name, learned.guesses)}" if learned.guesses else ""
         raise BadInput(learned.failure + advice)

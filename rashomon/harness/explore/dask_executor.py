@@ -18,6 +18,7 @@ from __future__ import annotations
 import hashlib
 import logging
 import multiprocessing.process
+import os
 import pickle
 import queue
 import shlex
@@ -40,6 +41,7 @@ from typing import Any, NamedTuple, ParamSpec, TypeVar, cast
 
 from pebble import ProcessExpired
 
+from rashomon.harness.dask_variables import without_variables_of_dask
 from rashomon.harness.errors import BadInput, RashomonError
 from rashomon.harness.explore.executor import (
     POLL_SECONDS,
@@ -360,7 +362,7 @@ class _Processes:
         self.executor = LocalExecutor(
             get_worker().state.nthreads, session.timeout_seconds, _call, self.module_directory
         )
-        self.for_long_calls = WorkerProcesses(self.module_directory)
+        self.for_long_calls = WorkerProcesses(self.module_directory, without_variables_of_dask(os.environ))
         self.batches = 0
         self.timer: threading.Timer | None = None
 

@@ -15,7 +15,7 @@ import queue
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from multiprocessing.connection import Connection, Pipe
@@ -37,7 +37,8 @@ T = TypeVar("T")
 class WorkerProcesses:
     """As many processes as calls have overlapped. `modules` is a directory to add to their import path."""
 
-    def __init__(self, modules: str | None = None) -> None:
+    def __init__(self, modules: str | None = None, environment: Mapping[str, str] | None = None) -> None:
+        self._environment = environment
         self._import_path = [modules, *sys.path] if modules else [*sys.path]
         self._lock = threading.Lock()
         self._started: list[_WorkerProcess] = []
@@ -75,16 +76,17 @@ class WorkerProcesses:
             while self._idle:
                 if (worker := self._idle.pop()).process.poll() is None:
                     return worker
-            self._started.append(_WorkerProcess(self._import_path))
+            self._started.append(_WorkerProcess(self._import_path, self._environment))
             return self._started[-1]
 
 
 class _WorkerProcess:
-    def __init__(self, import_path: list[str]) -> None:
+    def __init__(self, import_path: list[str], environment: Mapping[str, str] | None) -> None:
         self._connection, theirs = Pipe()
         with theirs:
             self.process = subprocess.Popen(
                 [sys.executable, "-c", _PROGRAM, str(theirs.fileno()), *import_path],
+                env=environment,
                 stdin=subprocess.DEVNULL,
                 stdout=_STANDARD_ERROR,  # a user's code must not print into the document of --json
                 pass_fds=[theirs.fileno()],

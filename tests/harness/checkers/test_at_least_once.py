@@ -123,3 +123,10 @@ def test_a_stated_mix_applies_to_every_seed(tmp_path, weights, functions):
     case.workload.options.update(weights)
     workload = make_workload(case)
     assert {workload.plan(0, number)["f"] for number in range(50)} == functions
+
+
+@pytest.mark.parametrize(("duplicates", "is_doubted"), [(1, False), (10, True)])
+def test_many_duplicates_suggest_a_missing_acknowledgment(duplicates, is_doubted):
+    result = AtLeastOnce().check(history_of(" ".join(["+1 -1", *["-1"] * duplicates])), CheckOptions())
+    assert result.verdict == "valid"
+    assert ("acknowledges its value" in result.sentence) is is_doubted

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,7 @@ from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.commands import commands_of, without
 from rashomon.harness.systems.start_lines.env_file import read_env_file
-from rashomon.harness.systems.start_lines.lines import StartLine, likely_ports_of_replicas
+from rashomon.harness.systems.start_lines.lines import StartLine, likely_ports_of_replicas, programs_of_line
 from rashomon.harness.systems.start_lines.procfile import env_file_of, has_start_lines, read_start_lines
 from tests.support.snapshots import wording
 
@@ -56,6 +57,15 @@ def describe(**keys: Any) -> str:
         "ann@laptop:~/kv$ ./kv --id 1\n% ./kv --id 2\n",
         "(venv) $ ./kv --id 1\n[ann@laptop kv]$ ./kv --id 2\n",
         "~/kv$ ./kv --id 1\nnode2$ ./kv --id 2\n",
+        "1. ./kv --id 1\n2) `./kv --id 2`\n",
+        "- Start the first node:\n  ./kv --id 1\n\u2022\t./kv --id 2\n",
+        "  101  ./kv --id 1\n  102  ./kv --id 2\n",
+        "\u279c  kv git:(main) \u2717 ./kv --id 1\n * Running\n\u279c  kv ./kv --id 2\n",
+        "\u279c  ./kv --id 1\nkv on main \u276f ./kv --id 2\n",
+        "ann@laptop kv % ./kv --id 1 &\n[1] 4711\n100% done\n> kv@1.0 start\nlaptop:kv ann$ ./kv --id 2\n",
+        "\x1b[01;32mann@laptop\x1b[00m:~/my kv$ ./kv --id 1\nann@laptop ~/kv (main)> ./kv --id 2\nann@laptop:~$\n",
+        "~/kv (main) $ ./kv --id 1\n/ # ./kv --id 2\n",
+        "# old \u276f new\n./kv --id 1\n./kv --id 2\n",
         "```sh\n./kv --id 1\n./kv --id 2\n```\n",
     ],
 )
@@ -72,6 +82,9 @@ def test_lines_are_read_as_people_save_them(content: str | bytes) -> None:
         "./kv & echo $! > pid",
         "A=1 ./kv & B=$!",
         "wait-for-it localhost:1",
+        "~/bin/kv --id 1 2> log # 50% done",
+        "/bin/kv # the first",
+        "echo 'it\u2019s \u2013up' | awk '{print $0}'",
         "up() {\n  ./kv &\n  A=$!\n}",
         "./kv --json '{\n}'",
         "for n in 1 2; do\n  mkdir $n\ndone",
@@ -79,6 +92,25 @@ def test_lines_are_read_as_people_save_them(content: str | bytes) -> None:
 )
 def test_a_command_stays_unchanged(command: str) -> None:
     assert commands_in(f"{command}\n./kv") == [command, "./kv"]
+
+
+def test_typographic_quotes_become_plain() -> None:
+    assert commands_in("./kv \u201ca b\u201d \u2018c\u2019") == ["./kv \"a b\" 'c'"]
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        'cd "$(dirname "$0")/.."',
+        "cd ${BASH_SOURCE%/*}/..",
+        'HERE=$(cd $(dirname "${BASH_SOURCE[0]}"); pwd)\ncd $HERE/..',
+    ],
+)
+def test_a_script_knows_its_own_path(setting: str) -> None:
+    Path("scripts").mkdir()
+    lines = [StartLine(run=command) for command in commands_in(f"{setting}\npwd", "scripts/start.sh")]
+    programs = programs_of_line(lines, len(lines) - 1, Path.cwd(), Path.cwd(), {})
+    assert subprocess.check_output(programs.commands["line"], text=True) == f"{Path.cwd()}\n"
 
 
 def test_a_final_cd_applies_to_the_following_lines() -> None:
@@ -105,6 +137,7 @@ def test_a_procfile_gets_the_ports_of_foreman() -> None:
         ("Procfile", "./kv\nTerminal:\n", snapshot("Procfile:2: `Terminal:` has no command")),
         ("Procfile", "./kv\n./kv --id <id>\n", snapshot("Procfile:2: this is not a shell command (syntax error")),
         ("Procfile", "./kv 'one\n./kv\n", snapshot("Procfile:1: this is not a shell command (unexpected EOF")),
+        ("Procfile", "./kv \u2013id 1\n", snapshot("Procfile:1: an option begins with a typographic dash")),
         ("kv", "\x7fELF\0", snapshot("kv is not a short text file")),
     ],
 )

@@ -33,7 +33,7 @@ _SIOCSIFFLAGS = 0x8914
 _IFF_UP = 0x1
 _CHUNK_BYTES = 2**16
 _CONNECT_SECONDS = 10.0
-_PLAIN_OUTPUT = {"TERM": "dumb", "NO_COLOR": "1", "RUST_BACKTRACE": "0"}
+_PLAIN_OUTPUT = {"TERM": "dumb", "NO_COLOR": "1", "RUST_BACKTRACE": "0", "PAGER": "cat", "PSQL_PAGER": ""}
 
 
 class Relay(NamedTuple):

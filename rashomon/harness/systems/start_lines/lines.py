@@ -85,7 +85,10 @@ class StartLine(BaseModel):
         """Whether the line only changes the shell for the following lines, as `cd bin` and `export A=1` do."""
         if _FUNCTION.fullmatch(self.run):
             return True
-        text = _ARRAY.sub("", _SUBSTITUTION.sub("", _OR_EXIT.sub("", self.run)))
+        text = _OR_EXIT.sub("", self.run)
+        while _SUBSTITUTION.search(text):  # they may be nested
+            text = _SUBSTITUTION.sub("", text)
+        text = _ARRAY.sub("", text)
         lexer = shlex.shlex(text.replace("\n", "\n;"), posix=True, punctuation_chars=True)
         lexer.whitespace_split = True
         try:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import re
+import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats.text import open_text
+from rashomon.harness.pasted_text import DASH_PROBLEM, as_typed, has_typographic_dash, split_prompt, without_list_mark
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.description import PROGRAM_SUFFIXES
 from rashomon.harness.systems.start_lines.commands import commands_of, syntax_error_of
@@ -19,7 +22,6 @@ _MAX_CHARACTERS = 100_000
 _MAX_COMMANDS = 60
 _COMPOSE_SUFFIXES = (".yml", ".yaml", ".json")
 _DOCUMENT_SUFFIXES = (".md", ".markdown", ".rst", ".adoc", ".html")
-SHELL_PROMPT = re.compile(r"(?:\([\w.-]+\) +)?(?:(?:[\w@.:~/-]+|\[[^]]*\])[$#%]|[$%>\u276f\u279c]) +")
 _PROCESS_NAME = re.compile(r"[\w.-]+:(?!//)\s*")
 _CONTINUATION = re.compile(r"\\[ \t]*$")
 _BACKGROUND = re.compile(r"(?<![&\\])\s*&$")
@@ -29,6 +31,8 @@ _VARIABLE = re.compile(r"\$\{?(!(?!\w)|\w+)")
 _ID_ASSIGNMENT = re.compile(r"(?:export +)?(\w+)\+?=[^=;&\n]*\$!")
 _HEADING = re.compile(r"[A-Z][a-z]+(?: [\w#(),-]+)+:")
 """Matches a line such as `Terminal 2:`."""
+_OWN_PATH = re.compile(r"\$\{?(?:0|BASH_SOURCE)\b")
+_BASH_SOURCE = re.compile(r"(?:(?<=\$)|(?<=\$\{))BASH_SOURCE\b(?:\[0\])?")
 _FENCE = "```"
 _FIRST_PORT, _PORT_STEP = 5000, 100
 """The values of `$PORT` that foreman, goreman and honcho give to the processes of a Procfile."""
@@ -61,16 +65,15 @@ def read_start_lines(path: Path) -> list[PastedLine]:
     """Return the commands of a file. Raises `BadInput`."""
     if path.suffix.lower() in _DOCUMENT_SUFFIXES or path.stem.lower() == "readme":
         raise BadInput(f"{path} is a document, and commands are not picked out of prose: {_ADVICE}")
-    texts = _read_text(path).replace("\N{NO-BREAK SPACE}", " ").split("\n")
-    has_prompts = any(text.lstrip().startswith("$ ") for text in texts)
+    texts = as_typed(_read_text(path)).split("\n")
+    # `>` also marks a quotation, a continued line, or the output of npm.
+    is_transcript = any(split_prompt(text.strip())[0] not in ("", ">") for text in texts)
     numbered = enumerate(texts, 1)
     lines: list[PastedLine] = []
     named = 0
     for number, text in numbered:
-        start = text.strip()
-        if prompt := SHELL_PROMPT.match(start):
-            start = start[prompt.end() :]
-        elif has_prompts:  # the output of the previous command
+        prompt, start = split_prompt(without_list_mark(text))
+        if is_transcript and prompt in ("", ">"):  # the output of the previous command
             continue
         if not start or start.startswith(("#", _FENCE)) or _HEADING.fullmatch(start):
             continue
@@ -78,6 +81,8 @@ def read_start_lines(path: Path) -> list[PastedLine]:
         command = _complete(f"{path}:{number}", start[name.end() :] if name else start, numbered)
         if not command:
             raise BadInput(f"{path}:{number}: `{start}` has no command: {_ADVICE}")
+        if has_typographic_dash(command):
+            raise BadInput(f"{path}:{number}: {DASH_PROBLEM}")
         if name:
             command = _with_port(command, named)
             named += 1
@@ -87,7 +92,15 @@ def read_start_lines(path: Path) -> list[PastedLine]:
     lines = list(_without_job_control(lines))
     if not lines:
         raise BadInput(f"{path} has no command: write one line for each replica, such as `./server --port 8001`")
-    return lines
+    return _with_own_path(path, lines)
+
+
+def _with_own_path(path: Path, lines: list[PastedLine]) -> list[PastedLine]:
+    """Let `$0` name the file, if a script uses its own path. `BASH_SOURCE` cannot be set, so it becomes `$0`."""
+    if not any(_OWN_PATH.search(re.sub(r"'[^']*'", "", line.command)) for line in lines):
+        return lines
+    setting = PastedLine(lines[0].number, f"BASH_ARGV0={shlex.quote(f'./{os.path.relpath(path)}')}")
+    return [setting, *(line._replace(command=_BASH_SOURCE.sub("0", line.command)) for line in lines)]
 
 
 def env_file_of(lines: Sequence[PastedLine]) -> str:

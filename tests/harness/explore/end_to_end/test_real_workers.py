@@ -34,7 +34,7 @@ def trial(tmp_path, monkeypatch):
     trial = Trial(tmp_path)
     trial.place = tmp_path
     shutil.copy(unsynced_server.__file__, tmp_path / "server.py")
-    describe(trial, "echo password $STORE_PASSWORD")
+    describe(trial, "echo password $STORE_PASSWORD hash seed $PYTHONHASHSEED")
     write_plan(trial, recovery_seconds=12)
     return trial
 
@@ -79,6 +79,7 @@ def assert_bug_was_found(trial, output):
     assert first["replay"] in (directory / "report.html").read_text()
     assert (directory / "data/n1/log").exists()
     assert "password ***" in (directory / "logs/n1.log").read_text()
+    assert "hash seed 6640" not in (directory / "logs/n1.log").read_text(), "the replica has inherited Dask's variables"
     return directory
 
 

@@ -22,6 +22,7 @@ from rashomon.harness.history.values import canonical, show
 from rashomon.harness.text import counted
 
 _MEASURED_GUARANTEES = {"dequeued twice": DELIVERED_ONCE, "out of order": ORDER_KEPT}
+_MANY_DUPLICATES = 10
 
 
 class Irregularity(NamedTuple):
@@ -70,9 +71,11 @@ class AtLeastOnce(QueueChecker):
         parts = [f"{counts['lost']} lost", f"{counts['from_nowhere']} from nowhere"]
         if counts["unaccounted"]:
             parts.append(f"{counts['unaccounted']} missing that dequeues with an unknown outcome may have taken")
+        is_mostly_repeated = counts["repeated"] >= max(_MANY_DUPLICATES, counts["enqueued"] / 2)
+        doubt = "; check that the dequeue also acknowledges its value" if is_mostly_repeated else ""
         return (
             f"{counts['enqueued']} values were enqueued and {counts['dequeued']} dequeued: {', '.join(parts)}; "
-            f"allowed: {counts['repeated']} dequeued twice, {counts['reordered']} out of order"
+            f"allowed: {counts['repeated']} dequeued twice, {counts['reordered']} out of order{doubt}"
         )
 
     def add_finding(
