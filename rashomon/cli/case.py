@@ -27,6 +27,7 @@ from rashomon.harness.report.narration.story import read_story
 from rashomon.harness.report.run_directory import read_run_directory
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory
+from rashomon.harness.runs.real import CreateCluster, create_cluster
 from rashomon.harness.runs.run import run
 from rashomon.harness.runs.simulated_steps import Simulate
 from rashomon.harness.spec.run import RunSpec
@@ -108,12 +109,13 @@ def run_with_progress(
     client_bug: str | None = None,
     title: str = "",
     announce: Callable[[FindingKey, str], None] | None = None,
+    create: CreateCluster = create_cluster,
 ) -> tuple[RunResult | RashomonError, Path]:
     """Like `run_case`, but show only the progress, which begins with `title`."""
     directory = make_run_directory(results, case)
     try:
         with RunProgress(out, case.duration_seconds, interrupt, title, announce) as progress:
-            return run(case, directory, progress, interrupt, simulate=simulate, client_bug=client_bug), directory
+            return run(case, directory, progress, interrupt, create, simulate, client_bug=client_bug), directory
     except RashomonError as error:
         return error, directory
 

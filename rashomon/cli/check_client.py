@@ -7,7 +7,9 @@ import sys
 import threading
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 from rich.console import Console
@@ -31,6 +33,9 @@ from rashomon.harness.sources import is_description_path, short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
+
+if TYPE_CHECKING:
+    from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 
 
 @click.command("check-client")
@@ -72,12 +77,25 @@ def check_client_command(system: str, results: Path) -> None:
 class PrintedClientCheck(ClientCheck):
     """Checks clients, and prints the progress, the verdict and advice on what to change."""
 
-    def __init__(self, out: Console, results: Path, interrupt: threading.Event) -> None:
+    def __init__(
+        self, out: Console, results: Path, interrupt: threading.Event, shared: PreliminaryCluster | None = None
+    ) -> None:
+        """`shared` keeps the cluster of the check for a search."""
         super().__init__(results, interrupt)
         self._out = out
+        self._shared = shared
 
     def run_case(self, title: str, case: RunSpec) -> tuple[RunResult | RashomonError, Path]:
-        return run_with_progress(self._out, case, self.results, self.interrupt, title=title)
+        run = partial(run_with_progress, self._out, case, self.results, self.interrupt, title=title)
+        if (shared := self._shared) is None:
+            return run()
+        shared.close()
+        outcome, directory = run(create=shared.creator_for(case))
+        was_traced = shared.is_traced
+        shared.note_check(outcome)
+        if isinstance(outcome, RashomonError) and was_traced and not self.interrupt.is_set():
+            return run()  # the tracing may have been the cause
+        return outcome, directory
 
     def show_verdict(
         self, title: str, case: RunSpec, outcome: RunResult | RashomonError, verdict: ClientVerdict
@@ -120,13 +138,17 @@ def check_client(out: Console, system: str, results: Path, interrupt: threading.
 
 
 def check_new_clients(
-    out: Console, cases: Sequence[RunSpec], results: Path, interrupt: threading.Event
+    out: Console,
+    cases: Sequence[RunSpec],
+    results: Path,
+    interrupt: threading.Event,
+    shared: PreliminaryCluster | None = None,
 ) -> tuple[int, dict[str, str]]:
     """Check the clients that have changed since their last check.
 
     Returns an exit code, which is 0 if the campaign may start, and the bug of each faulty client by its system.
     """
-    checked = PrintedClientCheck(out, results, interrupt).check_new(cases)
+    checked = PrintedClientCheck(out, results, interrupt, shared).check_new(cases)
     return checked.blocking.exit_code if checked.blocking else 0, checked.bug_by_system
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -43,6 +43,7 @@ from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.estimate import predict_trials
+from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, start_search
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, make_subjects
@@ -97,9 +98,10 @@ def explore_real(
         return EXIT_AS_EXPECTED
     announce_exploration(first.campaign, [subject.name for subject in subjects], results)
     check_requirements([case for subject in subjects for case in subject.cases])
-    with executor_and_jobs(executor, jobs) as (remote, _), interruptible() as interrupt:
+    preliminary = PreliminaryCluster()
+    with executor_and_jobs(executor, jobs) as (remote, _), interruptible() as interrupt, closing(preliminary):
         code, client_bugs = check_new_clients(
-            out, [subject.case_for_client_check for subject in subjects], results, interrupt
+            out, [subject.case_for_client_check for subject in subjects], results, interrupt, preliminary
         )
         if code:
             publish_blocked(title, code, campaign_directory(results, first.campaign), fields)
@@ -114,7 +116,7 @@ def explore_real(
             failures = 0
             try:
                 runner = SearchRunner(
-                    out, search, budget, directory, printer, results, interrupt, client_bugs, jobs, remote
+                    out, search, budget, directory, printer, results, interrupt, client_bugs, jobs, remote, preliminary
                 )
                 failures = runner.run()
             finally:

@@ -21,6 +21,7 @@ from rashomon.harness.explore.real.loaded_files import (
     select_loaded_files,
     shared_files,
 )
+from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import Trial
 
@@ -35,6 +36,7 @@ class SystemFileUse:
     interrupt: threading.Event
     is_trusted: bool
     """Whether the user has asked for several clusters, which then run even if their files cannot be watched."""
+    cluster: PreliminaryCluster = field(default_factory=PreliminaryCluster)
     is_separate: dict[int, bool] = field(default_factory=dict)
     """By the index of the system, whether its clusters cannot disturb each other."""
     _used_by_subject: dict[int, UsedFiles | None] = field(default_factory=dict)
@@ -108,7 +110,7 @@ class SystemFileUse:
 
     def _watch(self, trial: Trial) -> UsedFiles | None:
         with RunProgress(self.out, OBSERVED_SECONDS, self.interrupt) as progress:
-            return observe_files(self.search.plans[trial.subject], trial.choice, progress, self.interrupt)
+            return observe_files(self.search.plans[trial.subject], trial.choice, self.cluster, progress, self.interrupt)
 
     def _remark(self, text: str) -> None:
         print_indented(self.out, f"  [dim]{escape(text)}[/]", "  ")

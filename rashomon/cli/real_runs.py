@@ -9,8 +9,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager
 from contextvars import copy_context
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
 from pebble import ProcessExpired
@@ -43,6 +44,7 @@ from rashomon.harness.explore.real.execution import RunRequest, execute
 from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.outcomes import after_announcement, crash_in_value_test, discount_own_clients
 from rashomon.harness.explore.real.pattern_search import with_verdict
+from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 from rashomon.harness.explore.real.resume import save_state
 from rashomon.harness.explore.real.schedule import is_ending
 from rashomon.harness.explore.real.search import Search
@@ -93,6 +95,8 @@ class SearchRunner:
     """The user's limit on the number of clusters, if any."""
     remote: RemoteExecutor | None = None
     """The machines that execute all runs except those that must be alone."""
+    preliminary: PreliminaryCluster = field(default_factory=PreliminaryCluster)
+    """The cluster of the client's check, if it is still running."""
 
     def __post_init__(self) -> None:
         self._began = time.monotonic()
@@ -106,7 +110,12 @@ class SearchRunner:
         }
         self._interrupted: list[Trial] = []
         self._files = SystemFileUse(
-            self.out, self.search, self.results, self.interrupt, is_trusted=self.jobs is not None
+            self.out,
+            self.search,
+            self.results,
+            self.interrupt,
+            is_trusted=self.jobs is not None,
+            cluster=self.preliminary,
         )
         self._capacity = Capacity(self.jobs or _MAX_CLUSTERS_PER_CORE * usable_cores())
         self._workers = WorkerProcesses()
@@ -127,9 +136,13 @@ class SearchRunner:
         state = self.search.state
         save_state(self.directory, state, self.search.subjects)
         with self._capacity.measuring(), closing(self._workers):
+            self._run_preliminary_tests()
             while trial := self._next_trial([]):
                 began = time.monotonic()
+                if self.preliminary.was_slow_to_start and self._capacity.limit > 1:
+                    self._files.allows_other_clusters(trial)
                 self._files.note_loaded_files(trial)
+                self.preliminary.close()
                 self._machines.prepare(trial, Caller(self.out.print, self.interrupt, cancel_checks=self.interrupt))
                 is_shared = self._wants_other_clusters(trial) and self._files.allows_other_clusters(trial)
                 self._began += time.monotonic() - began  # a watched run does not count toward the budget
@@ -149,6 +162,20 @@ class SearchRunner:
             return self._failures
         return 0
 
+    def _run_preliminary_tests(self) -> None:
+        """Try the further workloads and the values on the cluster of the client's check, if that saves a slow start."""
+        patterns = self.search.patterns
+        while self.preliminary.was_slow_to_start and self._fits_opening and not self.interrupt.is_set():
+            trial = next(filter(self._fits_preliminary, chain(patterns.first_tries(), patterns.value_tests())), None)
+            if trial is None:
+                return
+            self._run_alone(trial)
+
+    def _fits_preliminary(self, trial: Trial) -> bool:
+        if trial.purpose not in ("first try", "values"):
+            return False
+        return self.preliminary.can_serve(self.search.case_of(trial), needs_fresh_keys=trial.purpose == "first try")
+
     @property
     def _seconds_left(self) -> float:
         if self.budget.minutes is None:
@@ -166,7 +193,10 @@ class SearchRunner:
         if is_used_up and not self.search.confirmations.pending:
             return None
         return self.search.next_trial(
-            running, is_budget_ending=self._is_budget_ending(started), fits_opening=self._fits_opening
+            running,
+            is_budget_ending=self._is_budget_ending(started),
+            fits_opening=self._fits_opening,
+            seconds_left=self._seconds_left,
         )
 
     @property
@@ -189,6 +219,8 @@ class SearchRunner:
         self._capacity.add_cluster()
         outcome = self._execute(trial, is_alone=True)
         self._capacity.remove_cluster()
+        if outcome.verdict != "valid":
+            self.preliminary.close()
         self._finish(trial, outcome)
 
     def _run_together(self) -> None:
@@ -301,7 +333,8 @@ class SearchRunner:
         else:
             directory = make_run_directory(self.results, case)
         client_bug = self.client_bugs.get(case.system.name)
-        return RunRequest(trial, case, directory, known_damage(self.search.state, trial), client_bug)
+        request = RunRequest(trial, case, directory, known_damage(self.search.state, trial), client_bug)
+        return replace(request, create=self.preliminary.creator_for(case)) if self._fits_preliminary(trial) else request
 
     def _with_deadline(self, request: RunRequest) -> tuple[RunRequest, float]:
         """Give the run of a flow its share of the time. Return the request, and the seconds that it may take."""

@@ -66,6 +66,7 @@ from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.files import MIN_FREE_BYTES
 from rashomon.harness.systems.client import Client, Connections
 from rashomon.harness.systems.death import Death
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import Place, System
 
 _log = logging.getLogger(__name__)
@@ -99,12 +100,16 @@ class RealCluster:
         self.scripts = ClusterScripts(self._replicas)
         self.supervisor = supervise(self._replicas) if supervise else None
         """Starts and restarts the containers of a Compose project. None for any other cluster."""
+        self.is_kept = False
+        """Whether the cluster outlasts its `with` block, so that a further run finds it as it was. See `release`."""
         self._is_connected = False
 
     # Life cycle
 
     def __enter__(self) -> Self:
         """Start the cluster. On failure, stop the parts that have started and raise `ClusterError`."""
+        if self.is_kept and self._is_connected:
+            return self
         try:
             with self._explaining_failure():
                 self._start()
@@ -156,6 +161,16 @@ class RealCluster:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Stop everything that `__enter__` started. Parts that have already stopped are ignored."""
+        if not self.is_kept or error is not None:
+            self._stop()
+
+    def release(self) -> None:
+        """Stop a cluster that `is_kept`, unless it has stopped already."""
+        if self._is_connected:
+            self._stop()
+
+    def _stop(self) -> None:
+        self.is_kept = False
         try:
             self._take_down()
         except (ClusterError, NetworkError) as failure:
@@ -222,6 +237,10 @@ class RealCluster:
         `run` names the run, so that replicas can reject late messages from an earlier run. Returns when every replica
         responds and, if the system has a leader, one replica is the leader. Raises `ClusterError` on a timeout.
         """
+        if self._replicas.has_run and self.is_kept:
+            if isinstance(self.system, ExternalSystem):
+                self.system.run_name = run
+            return
         if self._replicas.has_run:
             self._begin_run(run, seed)
             return

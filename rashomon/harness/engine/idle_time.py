@@ -9,8 +9,8 @@ has reacted and the clients have worked in the new state:
 A fault to which the system shows no reaction keeps its whole duration, because a timeout may still be running. If
 the run has a violation already, the wait ends a few seconds later, and no fault is repeated.
 
-The schedule pauses while a fault is being healed, so that a slow restart does not use up the next stage. If replicas
-restart under another fault, it also waits for a successful change, so that the two faults really overlap.
+The schedule pauses while a fault is being healed, and until a change has succeeded, so that a slow restart or election does
+not use up the next stage. If a replica has crashed, the remaining faults are left out.
 """
 
 from __future__ import annotations
@@ -34,10 +34,14 @@ _MAX_RESTART_SECONDS = 10.0  # the other fault may rightly prevent all changes
 
 
 class PhasesWithoutIdleTime(Phases):
-    def __init__(self, *arguments: Any, leaders: Leaders, has_violation: Callable[[], bool]) -> None:
+    def __init__(
+        self, *arguments: Any, leaders: Leaders, has_violation: Callable[[], bool], has_crashed: Callable[[], bool]
+    ) -> None:
         super().__init__(*arguments)
         self._current_leaders = leaders
         self._has_violation = has_violation
+        self._has_crashed = has_crashed
+        self._has_stalled = False
         self._scheduled = list(self.nemesis.plan)
         self._stage_end = 0.0
         self.nemesis.may_skip = True
@@ -54,6 +58,8 @@ class PhasesWithoutIdleTime(Phases):
             self._run_stage(start, old_leaders)
             if self._must_end() or (self._has_violation() and self._has_tried_all_faults(start)):
                 break
+            if self._has_crashed() and not self._active_at(start):
+                break
             self.nemesis.skip_to(end)
         self.seconds["work"] = round(self._runtime.now() - began, 3)
 
@@ -63,9 +69,19 @@ class PhasesWithoutIdleTime(Phases):
         self._runtime.wait(
             _MAX_HEALING_SECONDS, lambda: self.nemesis.has_reached(ending, seconds), self._tick_with_total
         )
-        if self._active_at(seconds) and any(fault_traits(planned.fault).category == "crash" for planned in ending):
-            restarted = self._history.now()
-            self._runtime.wait(_MAX_RESTART_SECONDS, lambda: self._has_changed(restarted), self._tick_with_total)
+        healed = self._history.now()
+        traits = [fault_traits(planned.fault) for planned in ending]
+        is_last = all(planned.at_seconds < seconds for planned in self._scheduled)
+        may_need_restart = any(fault.intercepts_disk_calls for fault in traits)
+        if self._active_at(seconds):
+            if any(fault.category == "crash" for fault in traits):
+                self._await_change(healed, _MAX_RESTART_SECONDS)
+        elif ending and not (is_last or may_need_restart or self._has_stalled):
+            self._has_stalled = not self._await_change(healed, self._spec.recovery_seconds / 2)
+
+    def _await_change(self, since: int, seconds: float) -> bool:
+        self._runtime.wait(seconds, lambda: self._has_changed(since) or self._has_crashed(), self._tick_with_total)
+        return self._has_changed(since)
 
     def _active_at(self, seconds: float) -> list[PlannedInjection]:
         return [planned for planned in self._scheduled if planned.at_seconds <= seconds < planned.until_seconds]

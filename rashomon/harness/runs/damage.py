@@ -68,7 +68,7 @@ def find_damage(
         if is_effect:
             continue
         guarantee = WRITES_KEPT if item.is_on_lost_key else item.guarantee
-        first_ns, last_ns = _period_of_proof(item)
+        first_ns, last_ns = period_of_proof(item.finding)
         faults = faults_behind(injections, first_ns, last_ns)
         cause = _cause_kind(item)
         may_lag = bool(stale_reads) or not faults
@@ -109,12 +109,11 @@ def _classify(spec: RunSpec, checks: Sequence[CheckResult]) -> Iterator[_Classif
         yield _ClassifiedFinding(index, finding, anomaly, guarantee, is_on_lost_key)
 
 
-def _period_of_proof(item: _ClassifiedFinding) -> tuple[float, float]:
-    finding = item.finding
+def period_of_proof(finding: Finding) -> tuple[float, float]:
     end = math.inf if finding.prefix_end is None else finding.prefix_end
     calls = [operation["call"] for operation in finding.operations if operation.get("call") is not None]
     if not calls:
-        return end if item.anomaly == CRASHED else 0, end
+        return end if finding.anomaly == CRASHED else 0, end
     returns = [operation.get("return") or 0 for operation in finding.operations]
     return min(calls), max(*calls, *returns)
 

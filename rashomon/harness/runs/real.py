@@ -129,6 +129,8 @@ class RealRun:
         system.interceptions = interceptions_of(spec, system.services(spec.replicas))
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
         cluster = self._create(spec.cluster, spec.replicas, system)
+        if cluster.is_kept:
+            system = cluster.system
         if (disks := cluster.host.real_disks) is not None:
             disks.async_io = AsyncIoLimits.of_faults(spec.allowed_faults, spec.loses_power, has_points)
             if system.client_interface is not None:
@@ -202,7 +204,7 @@ class RealRun:
             # violation therefore ends only the work phase early, and the later phases run in full.
             return watch.ends_run and not (spec.expected_anomalies and phases.seconds["work"] is not None)
 
-        phases = self._choose_phases(leaders, watch)(
+        phases = self._choose_phases(leaders, watch, death)(
             spec,
             workload,
             PhaseEnvironment(
@@ -305,7 +307,7 @@ class RealRun:
             announce(note)
             self._record.note(note)
 
-    def _choose_phases(self, leaders: Leaders | None, watch: ViolationWatch) -> MakePhases:
+    def _choose_phases(self, leaders: Leaders | None, watch: ViolationWatch, death: threading.Event) -> MakePhases:
         if self.spec.has_request_steps:
             return RequestStepPhases
         if self._make_phases is not Phases:
@@ -315,8 +317,9 @@ class RealRun:
             return phases
         keeps_schedule = self.spec.scenario is not None or self.spec.require or self.spec.nemesis.point_streams
         if self.spec.skip_idle_time and not keeps_schedule and leaders is not None:
+            has_violation = partial(self._has_new_violation, watch)
             return partial(
-                PhasesWithoutIdleTime, leaders=leaders, has_violation=partial(self._has_new_violation, watch)
+                PhasesWithoutIdleTime, leaders=leaders, has_violation=has_violation, has_crashed=death.is_set
             )
         return Phases
 

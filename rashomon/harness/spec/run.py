@@ -222,8 +222,8 @@ class RunSpec(ExtensibleSpec):
         default=False,
         description="Whether the times of the faults and `duration_seconds` are only upper limits. A fault then ends once "
         "clients have worked under a new leader, and the run moves on once all replicas serve again. The time that "
-        "healing takes does not count, so a slow restart does not shorten other faults. A run with crash points keeps its "
-        "schedule, but ends when a replica fails, or if it has no points. Simulated runs, "
+        "healing takes, until a write succeeds, does not count. The faults end when a replica crashes. A run with crash "
+        "points keeps its schedule, but also ends if it has no points. Simulated runs, "
         "scenarios and cases with limits ignore this key.",
     )
     maintenance: bool | list[str] = Field(

@@ -89,7 +89,8 @@ class ExternalSystem(System):
     links.
     """
     _is_traced = False
-    _run = ""
+    run_name = ""
+    """Part of each request ID, so that no run repeats those of another."""
     quoted_lines = 3
     needs_others = True
     accepts_seeded_bugs = False
@@ -362,7 +363,7 @@ class ExternalSystem(System):
         self.socket_path, self.status_socket_path = start(CLIENT), start(HARNESS)
 
     def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:
-        self._run = run
+        self.run_name = run
         if self.is_attached:
             self.key_prefix = f"rashomon-{run}-"
         elif requests := self.client_kind.setup_requests:
@@ -405,7 +406,7 @@ class ExternalSystem(System):
     def client(self) -> ExternalClient:
         if self.socket_path is None:
             raise ClusterError("cannot create a client because the cluster is not running")
-        return ExternalClient(self.socket_path, self.key_prefix, self.client_options, self._run)
+        return ExternalClient(self.socket_path, self.key_prefix, self.client_options, self.run_name)
 
     def shared_by_clients(self) -> Sequence[str]:
         if self.socket_path is None or self.client_class is None:

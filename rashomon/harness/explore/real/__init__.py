@@ -36,7 +36,8 @@ Design decisions:
 **The real search is measured by its speed and its depth together.** Every run can see a stale read, because a reader on
 each replica follows the latest write, and the history confirms that (`runs/stale_read_chance.py`). The fault schedule
 jumps ahead once the system has reacted (`engine/idle_time.py`). Related faults follow each other on one cluster, which
-saves its start and gives the store a past. The reduction of a finding then shows, on fresh clusters, which of them it
+saves its start and gives the store a past. If a cluster is slow, so do whole patterns (`stages.py`) and the preliminary
+tests (`preliminary.py`). The reduction of a finding then shows, on fresh clusters, which of them it
 needs.
 
 **A fault at a step of a request needs no timing.** The packet forwarder counts the turns on each TCP connection, and

@@ -12,6 +12,7 @@ from rashomon.harness.explore.real.choice import FaultItem, RunChoice, schedule_
 from rashomon.harness.explore.real.plan import estimate_seconds
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS, with_points, without_partial_writes
 from rashomon.harness.explore.real.point_suspects import Suspects
+from rashomon.harness.explore.real.stages import single_stages
 from rashomon.harness.explore.real.state import Purpose, RealFinding, SuspectedPoints, SuspectedStep, Version
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.text import join_names
@@ -99,6 +100,15 @@ def point_candidates(finding: RealFinding, evidence: SuspectedPoints, subject: S
             choice, seconds=min(seconds, subject.entry.get("duration_seconds", RUN_SECONDS)), seed=best.seed + number
         )
         yield ReductionCandidate("point isolation", Version(choice=choice), choice)
+
+
+def stage_candidates(finding: RealFinding) -> Iterator[ReductionCandidate]:
+    """Yield a run for each suspected stage, on a cluster that no earlier stage has aged."""
+    stages = dict(enumerate(single_stages(finding.best.choice)))
+    for index in finding.reduction.suspected_stages:
+        if index in stages and stages[index].faults:  # a saved search may have been edited
+            version = Version(choice=stages[index], change=f"only {stages[index].faults_name}")
+            yield ReductionCandidate("isolation", version, version.next_choice)
 
 
 def partial_writes_control(finding: RealFinding, subject: Subject) -> ReductionCandidate | None:

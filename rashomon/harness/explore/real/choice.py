@@ -32,6 +32,15 @@ class Load:
         return replace(self, **{name: value for name, value in clients.items() if name in vars(self)})
 
 
+@dataclass(frozen=True)
+class Stage:
+    """One of several fault patterns in a run (see `stages.py`)."""
+
+    name: str
+    at_seconds: float
+    """The time of its first fault."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class RunChoice:
     """One run of a search. Its options and its load include the values that the campaign states."""
@@ -49,6 +58,8 @@ class RunChoice:
     seed: int
     faults: list[FaultItem] = field(default_factory=list)
     faults_name: str = ""
+    stages: list[Stage] = field(default_factory=list)
+    """Empty unless several patterns share the run."""
     network: dict[str, Any] | None = None
     """One of `Subject.networks`."""
     recovery_seconds: int | None = None
@@ -63,7 +74,7 @@ class RunChoice:
         """Return the run with other faults. If its first fault is gone, the clients no longer wait for it."""
         keeps_first = not self.faults or self.faults[0] in faults[:1]
         load = self.load if keeps_first else replace(self.load, after_first_fault=False)
-        return replace(self, faults=list(faults), faults_name=name if faults else "", load=load)
+        return replace(self, faults=list(faults), faults_name=name if faults else "", stages=[], load=load)
 
     def with_value_kinds(self, shares: Mapping[ValueKind, float]) -> RunChoice:
         """Return the run with these kinds of value. Without `shares`, it writes only small integers."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import replace
@@ -9,9 +10,9 @@ from statistics import median
 from typing import NamedTuple
 
 from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.real.choice import RunChoice, schedule_of
 from rashomon.harness.explore.real.schedule import is_ending
 from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING
@@ -19,7 +20,6 @@ from rashomon.harness.history.ballast import BallastRecord
 from rashomon.harness.history.point_coverage import PointCoverage
 
 _ASSUMED_OVERHEAD_SECONDS = 4.0
-_SECONDS_PER_INJECTION = 6.0
 _ANY_FILE = (("file", "*"), ("is", "written"))
 _ANY_POINT = ["write data"]
 
@@ -46,20 +46,13 @@ def predict_trials(search: Search, runs: int | None = None) -> Iterator[Trial]:
         trigger_events={} if search.state.runs_by_shape else {_ANY_FILE: 1},
         acceptance=dict.fromkeys(SHARES_FOR_LEARNING, "accepted"),
         faults_took_effect=True,
+        injections=sys.maxsize,
         points=PointCoverage(seen=_ANY_POINT, tried=_ANY_POINT),
     )
     copy = deepcopy(search, {id(subject): subject for subject in search.subjects})
     while trial := copy.next_trial(is_budget_ending=is_ending(len(copy.state.runs) - len(search.state.runs), runs)):
         yield trial
         copy.record(trial, replace(outcome, ballast=BallastRecord(trial.choice.ballast_mib, "complete")))
-
-
-def expected_seconds(choice: RunChoice) -> float:
-    """Return how long the clients of a run work, if the system reacts quickly."""
-    if not choice.skips_idle_time or choice.points:
-        return float(choice.seconds)
-    injections = sum(len(schedule_of(item).get("at_seconds", ())) for item in choice.faults)
-    return float(min(choice.seconds, _SECONDS_PER_INJECTION * max(1, injections)))
 
 
 def _overhead(state: SearchState, subject: int) -> float:
@@ -84,10 +77,10 @@ def estimate_first_pass(search: Search, budget: ExplorationBudget, clusters: flo
     for trial in predict_trials(search):
         if not untried or (trial.purpose == "shape" and not trial.is_first_pass):
             break
-        if trial.purpose == "shape" and (trial.subject, trial.words) in untried:
-            untried.remove((trial.subject, trial.words))
-            if (budget.minutes is None or minutes < budget.minutes) and (budget.runs is None or runs < budget.runs):
-                fitting += 1
+        tried = {(stage.subject, stage.words) for stage in (trial, *trial.later) if stage.purpose == "shape"}
+        if (budget.minutes is None or minutes < budget.minutes) and (budget.runs is None or runs < budget.runs):
+            fitting += len(untried & tried)
+        untried -= tried
         if trial.purpose != "values":
             runs += 1
         seconds = expected_seconds(trial.choice) + _overhead(search.state, trial.subject)

@@ -20,7 +20,7 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
 from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.runs.kept_data import keeping_data, keeps_data
-from rashomon.harness.runs.real import MakePhases
+from rashomon.harness.runs.real import CreateCluster, MakePhases, create_cluster
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.redact import learn_spellings, learned_spellings
@@ -36,6 +36,7 @@ class RunRequest:
     make_phases: MakePhases = Phases
     keeps_data: bool = field(default_factory=keeps_data)
     secrets: Sequence[str] = field(default_factory=learned_spellings, repr=False)
+    create: CreateCluster = create_cluster
 
     @property
     def shows_violation(self) -> bool:
@@ -60,6 +61,7 @@ def execute(
             request.directory,
             progress,
             interrupt,
+            request.create,
             observe=trigger_events.observe if learns_events else None,
             make_phases=request.make_phases,
             client_bug=request.client_bug,

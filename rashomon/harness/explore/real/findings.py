@@ -220,7 +220,7 @@ def _merge(state: SearchState, numbers: Sequence[int]) -> int:
 def _add_finding(state: SearchState, anchor: int, trial: Trial) -> int:
     sighting = state.sightings[anchor]
     damage = sighting.damage
-    is_from_pattern = trial.purpose == "shape" and sighting.run == len(state.runs) - 1
+    is_from_pattern = trial.purpose == "shape" and not trial.later and sighting.run == len(state.runs) - 1
     # After milder damage, or damage that needs no fault, the pattern may still reveal another bug.
     if is_from_pattern and damage.faults and damage.guarantee != READS_CURRENT:
         state.shapes_with_findings.append(trial.pattern_key)

@@ -16,30 +16,26 @@ import shutil
 import threading
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.executables.private_files import KERNEL_DIRECTORIES
-from rashomon.harness.clusters.hosts.processes import Processes
-from rashomon.harness.clusters.tracing.used_files import FileUseTracer, UsedFiles
+from rashomon.harness.clusters.tracing.used_files import UsedFiles
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
+from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 from rashomon.harness.explore.real.programs import digest_program, is_code, is_skipped
 from rashomon.harness.explore.real.state import LoadedFiles
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.saved_searches import digest_file
-from rashomon.harness.runs.real import create_cluster
 from rashomon.harness.runs.run import run
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
-from rashomon.harness.systems.system import System
 
 OBSERVED_SECONDS = 2
 _RECOVERY_SECONDS = 2
@@ -66,7 +62,7 @@ def directory_to_observe(subject: Subject) -> Path | None:
 
 
 def observe_files(
-    plan: Plan, choice: RunChoice, progress: ProgressDisplay, interrupt: threading.Event
+    plan: Plan, choice: RunChoice, cluster: PreliminaryCluster, progress: ProgressDisplay, interrupt: threading.Event
 ) -> UsedFiles | None:
     """Execute the short run, and return None if it fails. `choice` is the model for a system that has only flows."""
     subject = plan.subject
@@ -77,19 +73,17 @@ def observe_files(
     ((fault, options),) = PATTERNS[_RESTART].faults.items()
     restarting = choice.with_faults(_RESTART, [{fault: {**options, "at_seconds": [_RESTART_SECONDS]}}])
     may_restart = subject.allowed(fault, {}) is not None and not subject.why_impossible(restarting)
-    with TemporaryDirectory(prefix="rashomon-files-") as directory, suppress(RashomonError, ClusterError):
-        tracer = FileUseTracer(Path(directory))
+    with (
+        TemporaryDirectory(prefix="rashomon-run-") as directory,
+        suppress(RashomonError, ClusterError),
+        closing(cluster),
+    ):
         case = subject.case(restarting if may_restart else choice)
-        run(case, Path(directory, "run"), progress, interrupt, create=partial(_create_traced_cluster, tracer))
-        return None if interrupt.is_set() else tracer.used_files()
+        if not (cluster.is_traced and subject.workloads):  # flows expect an empty store
+            cluster.close()
+        run(case, Path(directory, "run"), progress, interrupt, cluster.creator_for(case))
+        return None if interrupt.is_set() else cluster.stop_and_list_files()
     return None
-
-
-def _create_traced_cluster(tracer: FileUseTracer, kind: str, replicas: int, system: System) -> RealCluster:
-    cluster = create_cluster(kind, replicas, system)
-    if isinstance(cluster.host, Processes):
-        cluster.host.wrap_command = tracer.wrap
-    return cluster
 
 
 def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFiles:

@@ -14,10 +14,10 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.explore.real.coverage import measure_coverage
-from rashomon.harness.explore.real.estimate import expected_seconds
 from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.point_suspects import suspects_of
+from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
@@ -29,8 +29,9 @@ from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
 from rashomon.harness.report.explanation.request_steps import attribute_findings
-from rashomon.harness.report.fault_kinds import kinds_of_faults, planned_kinds
+from rashomon.harness.report.fault_kinds import faults_behind, kinds_of_faults, planned_kinds
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.damage import period_of_proof
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -59,11 +60,15 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         faults_took_effect=not ineffective_kinds,
         ineffective_kinds=ineffective_kinds,
         was_interrupted=result.interrupted,
+        injections=len(result.injections),
         coverage=measure_coverage(case, result.injections, []) if result.verdict == "valid" else None,
     )
     history = SavedHistory(result.directory / "history.jsonl")
     if case.ballast_mib:
         outcome = replace(outcome, ballast=BallastRecord.in_history(history))
+    if trial.choice.stages:
+        suspected = {item.finding: _injections_behind(result.findings[item.finding], result) for item in damage}
+        outcome = replace(outcome, suspected_injections=suspected)
     if case.nemesis.point_streams:
         suspects = {item.finding: suspects_of(_proofs_like(item.finding, result), result.injections) for item in damage}
         outcome = replace(outcome, points=PointCoverage.in_history(history), suspects=suspects)
@@ -106,8 +111,14 @@ def _with_measurements(
         outcome,
         is_overloaded=outcome.is_overloaded or is_overwhelmed(writes, first_fault, case.clients.timeout_seconds),
         failover_seconds=result.failover_seconds,
+        lacks_failover=bool(result.injections) and result.failover_seconds is None,
+        cluster_seconds=round(max(0.0, (result.seconds.total or 0.0) - (result.seconds.work or 0.0)), 1),
         coverage=outcome.coverage and measure_coverage(case, result.injections, writes),
     )
+
+
+def _injections_behind(finding: Finding, result: RunResult) -> list[int]:
+    return [fault.number for fault in faults_behind(result.injections, *period_of_proof(finding))]
 
 
 def _proofs_like(index: int, result: RunResult) -> list[Finding]:

@@ -6,8 +6,9 @@ first stale read, is repeated once. Randomized runs follow.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Collection, Hashable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, takewhile, zip_longest
 
@@ -17,6 +18,7 @@ from rashomon.harness.explore.real.catch_up import catch_up_trials
 from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import BALLAST_RUN, PATTERNS
+from rashomon.harness.explore.real.stages import completed_patterns, with_later_patterns
 from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 
@@ -73,6 +75,9 @@ class PatternSearch:
                 remaining.append(
                     replace(trial, choice=self._plans[trial.subject].second_try(trial.words, trial.choice))
                 )
+        # A run with many stages can leave as many second tries, which must not keep the other patterns waiting.
+        shared = {f"{run.subject} {name}" for run in self._state.runs if run.patterns[1:] for name in run.patterns}
+        remaining.sort(key=lambda trial: trial.pattern_key in shared and not trial.is_opening)
         waiting = {trial.subject for trial in remaining if trial.is_opening and not _is_long_outage(trial)}
         for number, plan in enumerate(self._plans):
             if number not in waiting:
@@ -83,7 +88,7 @@ class PatternSearch:
         """Return the whole first pass of a system. It is slow to generate, and changes only with what was learned."""
         plan = self._plans[subject]
         workloads = tuple(workload for number, workload in self.workloads() if number == subject)
-        key = (plan, workloads, plan.learned.model_dump_json())
+        key = (plan, workloads, plan.learned.model_dump_json(exclude={"cluster_seconds"}))
         if key not in self._first_passes:
             self._first_passes[key] = [
                 Trial("shape", subject, run.choice, run.pattern, is_first_pass=True, is_opening=run.is_opening)
@@ -165,7 +170,30 @@ class PatternSearch:
             has_passed = outcome.verdict == "valid" or has_only_stale_reads(trial, outcome)
             self._state.first_tries[trial.pattern_key] = "" if has_passed else outcome.reason
         else:
-            self._count_pattern(trial, outcome)
+            for tried in tried_patterns(trial, outcome):
+                self._count_pattern(tried, outcome if tried is trial else replace(outcome, missed_chance=""))
+
+    def learn_times(self, trial: Trial, outcome: RunOutcome) -> None:
+        """Note how long the system needs for a failover, and how much time a cluster costs."""
+        plan = self._plans[trial.subject]
+        learned = plan.learned
+        if trial.purpose != "shape":
+            return
+        if outcome.cluster_seconds is not None:
+            learned.cluster_seconds = min(outcome.cluster_seconds, learned.cluster_seconds or math.inf)
+        is_first_pattern = trial.words == plan.pattern_names[0]
+        if learned.failover_seconds is None and (trial.is_opening or is_first_pattern):
+            learned.failover_seconds = outcome.failover_seconds
+        if is_first_pattern and learned.failover_seconds is None:
+            learned.lacks_failover = outcome.lacks_failover
+
+    def with_later_patterns(self, trial: Trial, running: Collection[Trial], seconds_left: float) -> Trial:
+        """Return the first run of a pattern with other untried patterns as its later stages, if that saves time."""
+        busy = {key for other in running for key in other.pattern_keys}
+        untried = [other for other in self.of_untried_patterns() if other.pattern_key not in busy]
+        if trial not in untried:
+            return trial
+        return with_later_patterns(self._plans[trial.subject], trial, untried, seconds_left)
 
     def _count_pattern(self, trial: Trial, outcome: RunOutcome) -> None:
         state = self._state
@@ -179,6 +207,11 @@ class PatternSearch:
             self._plans[trial.subject].learned.ballast = outcome.ballast
         if outcome.missed_chance:
             state.misses_by_shape[key] = state.misses_by_shape.get(key, 0) + 1
+
+
+def tried_patterns(trial: Trial, outcome: RunOutcome) -> list[Trial]:
+    """Return the runs of single patterns that a run stands for. It may have ended before its later stages."""
+    return [trial, *completed_patterns(trial, outcome.injections)] if trial.purpose == "shape" else []
 
 
 def with_verdict(value_test: Trial) -> Trial:

@@ -40,6 +40,7 @@ from rashomon.harness.explore.real.variants import (
     Variant,
     clients_of,
     fault_seconds,
+    lasting_for_failover,
     with_readers,
 )
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
@@ -187,7 +188,8 @@ class Plan:
             possible = self._possible_runs([*workloads[turn:], *workloads[:turn]], name, variant, rng)
             has_maintenance = pattern.has_crashes and not is_opening
             own += (self._with_maintenance(run) if has_maintenance else run for run in islice(possible, 1))
-            runs += (run._replace(is_opening=is_opening) for run in own)
+            is_slow_repetition = variant == "repeated" and not is_opening
+            (postponed if is_slow_repetition else runs).extend(run._replace(is_opening=is_opening) for run in own)
             if pattern.varies_values:
                 varied = (run for run in possible if run.choice.workload in self.workloads_with_varied_values())
                 (postponed if pattern.is_heavy else runs).extend(varied)
@@ -210,7 +212,11 @@ class Plan:
         can_fail_over = self.subject.cases[0].replicas > 1 or bool(self.used_services)
         opening: list[tuple[str, Variant]] = [(name, "opening" if can_fail_over else "short") for name in first]
         opening += [(name, "short") for name in (*usual_kinds, *long_outage, *kinds) if name not in first]
-        opening += [(name, "repeated") for name in first if self._has_time_for_failovers(name)]
+        for name in filter(self._has_time_for_failovers, first):
+            if self.learned.lacks_failover:
+                opening.append((name, "patient"))
+            if self.learned.failover_seconds or not self.learned.lacks_failover:
+                opening.append((name, "repeated"))
         if self.subject.cases[0].replicas > 1:
             opening += [(name, "short") for name in SINGLE_OUTAGES if name in self.pattern_names[1:]]
         return list(dict.fromkeys(opening))
@@ -400,7 +406,11 @@ class Plan:
     ) -> tuple[list[FaultItem], float]:
         """Return the faults of a run with their times, and the duration of the run."""
         quiet = self.quiet_seconds
-        seconds = float(pattern.once_for_seconds or fault_seconds(pattern, variant, rng))
+        planned = float(pattern.once_for_seconds or fault_seconds(pattern, variant, rng))
+        lasting = [(fault, options) for fault, options in pattern.faults.items() if "for_seconds" not in options]
+        seconds = max((self._lasting(fault, options, planned) for fault, options in lasting), default=planned)
+        pattern = pattern._replace(faults=self._lengthened(pattern.faults))
+        stages = [self._lengthened(stage) for stage in stages]
         length = max(seconds, seconds / 2 + longest_seconds(pattern.faults))
         times = INJECTIONS_BY_VARIANT.get(variant, 1)
         first_start = 0 if pattern.begins_empty else quiet
@@ -417,6 +427,17 @@ class Plan:
         for stage, start in zip(stages, later_starts, strict=True):
             items += self._items(scaled(stage, scale), [start * scale], 0, rng)
         return items, duration * scale
+
+    def _lasting(self, fault: str, options: Mapping[str, Any], seconds: float) -> float:
+        return lasting_for_failover(fault, options, seconds, self.learned.failover_seconds)
+
+    def _lengthened(self, faults: Faults) -> Faults:
+        """Return the faults with each `for_seconds` adapted to the measured failover time."""
+        lengthened = dict(faults)
+        for fault, options in faults.items():
+            if "for_seconds" in options:
+                lengthened[fault] = {**options, "for_seconds": self._lasting(fault, options, options["for_seconds"])}
+        return lengthened
 
     def _allowed_items(self, faults: Faults) -> list[FaultItem]:
         return list(self._items(faults, [], 1, random.Random(0)))

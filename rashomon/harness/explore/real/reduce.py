@@ -2,12 +2,12 @@
 
     control     without the steps or crash points, and without partly written files; if the finding recurs,
                 none of them is its cause
-    isolation   with fewer steps or points; a candidate is kept as soon as it shows the finding
+    isolation   with fewer steps or points, or with a single stage; a candidate is kept as soon as it shows the finding
                 then without partly written files, if the run has any
     repetition  unchanged, to measure in how many of `REPETITIONS` runs the finding occurs
     reduction   smaller in any other way; a candidate is kept if it shows the finding as often
 
-Only a finding at steps or points has the first two. A finding always keeps a run that has shown it, so a wrong guess is
+Only a finding at steps or points has a control. A finding always keeps a run that has shown it, so a wrong guess is
 never saved.
 """
 
@@ -20,6 +20,7 @@ from rashomon.harness.explore.real.candidates import (
     partial_writes_control,
     point_candidates,
     smaller_versions,
+    stage_candidates,
     step_candidates,
 )
 from rashomon.harness.explore.real.findings import count_attempt, use_as_example
@@ -47,7 +48,7 @@ def _next_isolation(finding: RealFinding, subject: Subject) -> ReductionCandidat
     elif finding.points and finding.best.choice.points:
         candidates = point_candidates(finding, finding.points, subject)
     else:
-        return None
+        candidates = stage_candidates(finding)
     candidate = next(islice(candidates, finding.reduction.tried, None), None)
     return None if candidate is None or subject.why_impossible(candidate.choice) else candidate
 
@@ -79,7 +80,7 @@ def record_attempt(finding: RealFinding, subject: Subject, trial: Trial, outcome
             finding.keep(version)
     if sighting and version is finding.best:
         use_as_example(finding, outcome, sighting)
-    if is_isolating:
+    if is_isolating and (finding.isolation or finding.points):
         _update_suspects(finding, trial, outcome, sighting)
         _update_stage(finding, subject, outcome, sighting)
     progress.smaller = _next_smaller(finding, subject) if finding.is_repeated and finding.best.showed else None

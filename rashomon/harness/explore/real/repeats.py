@@ -11,11 +11,13 @@ from dataclasses import replace
 from rashomon.harness.explore.real.findings import sighting_in, use_as_example
 from rashomon.harness.explore.real.reduce import next_candidate, record_attempt
 from rashomon.harness.explore.real.sightings import may_be_load
+from rashomon.harness.explore.real.stages import stages_with
 from rashomon.harness.explore.real.state import Purpose, RealFinding, SearchState, SuspectedPoints
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
 
 _REPETITIONS_AT_ONCE = 3
+_MAX_SUSPECTED_STAGES = 4
 
 
 class Repeats:
@@ -79,12 +81,21 @@ class Repeats:
                 use_as_example(known, outcome, sighting)  # the earlier directory may be gone
 
     def note_suspects(self, trial: Trial, outcome: RunOutcome) -> None:
-        """Begin the isolation of the findings that this run has discovered at crash points."""
+        """Begin the isolation of the findings that this run has discovered at crash points, or in one of its stages."""
         for finding in self._state.findings:
+            if finding.best.choice == trial.choice and trial.choice.stages and not finding.best.tried:
+                damage = sighting_in(finding, trial, outcome)
+                injections = outcome.suspected_injections.get(damage.finding, []) if damage else []
+                finding.reduction.suspected_stages = _likeliest_first(stages_with(trial.choice, injections) or [0])
             is_new = finding.points is None and finding.best.choice == trial.choice and trial.choice.points
             sighting = sighting_in(finding, trial, outcome) if is_new else None
             if sighting and (suspects := outcome.suspects.get(sighting.finding)):
                 finding.points = SuspectedPoints(suspects=suspects)
+
+
+def _likeliest_first(stages: Sequence[int]) -> list[int]:
+    """Order the stages that a proof spans. It begins with the affected write, and ends where the damage first showed."""
+    return list(dict.fromkeys([stages[0], *reversed(stages)]))[:_MAX_SUSPECTED_STAGES]
 
 
 def _is_run_of(finding: RealFinding, trial: Trial) -> bool:

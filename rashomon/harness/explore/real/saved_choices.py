@@ -10,7 +10,14 @@ import json
 from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.explore.real.choice import BALLAST_MIB, PARTIAL_WRITES, FaultItem, RunChoice, split_named
+from rashomon.harness.explore.real.choice import (
+    BALLAST_MIB,
+    PARTIAL_WRITES,
+    FaultItem,
+    RunChoice,
+    schedule_of,
+    split_named,
+)
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_PATTERNS
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
@@ -64,6 +71,7 @@ def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunC
         seed=saved.seed,
         faults=faults,
         faults_name=saved.faults_name,
+        stages=saved.stages if all("at_seconds" in schedule_of(item) for item in faults) else [],
         network=saved.network if saved.network in subject.networks else None,
         skips_idle_time=subject.entry.get("skip_idle_time", saved.skips_idle_time),
         has_maintenance=saved.has_maintenance and subject.allows_maintenance,

@@ -20,6 +20,7 @@ runs within a row. `--dry-run` prints the phase of each run, and omits the tests
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain
@@ -59,7 +60,7 @@ class ScheduleRow(NamedTuple):
 
     def next_trial(self, started: Sequence[Purpose], running: Collection[Trial]) -> Trial | None:
         latest = started[::-1][: self.every - 1]
-        busy = {trial.series for trial in running}
+        busy = {stage.series for trial in running for stage in (trial, *trial.later)}
         for trial in self.trials() if self.when else ():
             if trial.purpose in latest:
                 break
@@ -138,7 +139,12 @@ class Scheduler:
         }
 
     def next_trial(
-        self, running: Collection[Trial] = (), *, is_budget_ending: bool = False, fits_opening: bool = False
+        self,
+        running: Collection[Trial] = (),
+        *,
+        is_budget_ending: bool = False,
+        fits_opening: bool = False,
+        seconds_left: float = math.inf,
     ) -> Trial | None:
         """Return the next run, or None if no source has one.
 
@@ -148,6 +154,7 @@ class Scheduler:
         for phase, rows in self._table(started, running, is_budget_ending, fits_opening).items():
             for row in rows:
                 if trial := row.next_trial(started, running):
+                    trial = self.patterns.with_later_patterns(trial, running, seconds_left)
                     return replace(self._with_known_causes(trial), phase=phase)
         return None
 

@@ -9,6 +9,7 @@ from rashomon.harness.explore.real.candidates import with_fewer_clients
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds
 from rashomon.harness.explore.real.findings import add_findings
+from rashomon.harness.explore.real.pattern_search import tried_patterns
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.schedule import Scheduler
 from rashomon.harness.explore.real.state import Learned, Run, SearchState
@@ -51,12 +52,12 @@ class Search(Scheduler):
         if trial.purpose == "values":
             self.patterns.record(trial, outcome)
             return
-        if trial.is_opening and learned.failover_seconds is None:
-            learned.failover_seconds = outcome.failover_seconds
+        self.patterns.learn_times(trial, outcome)
         state.reached_points = sorted({*state.reached_points, *outcome.points.reached})
         names = ("verdict", "reason", "folder", "overhead_seconds", "coverage", "guarantees", "doubted")
         outcome_fields = {name: getattr(outcome, name) for name in names}
         outcome_fields["anomalies"] = outcome.confirmed_anomalies
+        outcome_fields["patterns"] = [tried.words for tried in tried_patterns(trial, outcome)]
         outcome_fields["has_limits"] = trial.choice.has_limits
         outcome_fields["set_aside"] = "failed" if outcome.verdict == "failed" else outcome.set_aside
         case = self.case_of(trial)

@@ -73,6 +73,10 @@ class Learned(BaseModel):
     max_clients: int | None = Field(default=None, ge=1)
     """None unless more clients have overwhelmed the healthy cluster."""
     failover_seconds: float | None = Field(default=None, ge=0, le=1e9)
+    lacks_failover: bool = False
+    """Whether the first run has ended without a failover."""
+    cluster_seconds: float | None = Field(default=None, ge=0, le=1e9)
+    """The shortest time that a run of a pattern took outside its working phase: mostly for the start and the final reads."""
     values: dict[str, dict[ValueKind, Acceptance]] = {}
     """For each workload, how the healthy cluster treats each kind of value."""
     value_tests: dict[str, int] = {}
@@ -91,6 +95,8 @@ class Run(BaseModel):
     reason: str
     folder: str
     anomalies: list[str] = []
+    patterns: list[str] = []
+    """The fault patterns that the run has tried. Earlier versions did not store them."""
     has_limits: bool = False
     settings: list[str] = []
     """See `settings_of`. Earlier versions did not store them."""
@@ -152,6 +158,8 @@ class Reduction(BaseModel):
     """How far the isolation of a step or of crash points has come. In the last two stages, the control has ended it."""
     tried: int = Field(default=0, ge=0)
     """The number of isolating runs since the stage or the finding's best version changed."""
+    suspected_stages: list[int] = []
+    """If several patterns shared the finding's run, the indexes of those to try alone, the likeliest first."""
     smaller: Version | None = None
     """The smaller version that is being tried after the repetitions."""
     rejected: list[str] = []

@@ -218,7 +218,9 @@ class Subject:
     def case_for_client_check(self) -> RunSpec:
         """The first case, with a cluster size that the search uses. A system may not work with the default of campaigns."""
         sized = self._case_with(replicas=self.replicas[0]) or self.cases[0]  # the campaign's faults may need more
-        return self.cases[0].model_copy(update={"replicas": sized.replicas, "parts": sized.parts})
+        options = {**sized.system.options, **self.search_options, **self.system_options}
+        system = sized.system.model_copy(update={"options": options})
+        return self.cases[0].model_copy(update={"system": system, "replicas": sized.replicas, "parts": sized.parts})
 
     def added_options(self, workload: str, stated: Mapping[str, Any]) -> dict[str, Any]:
         """Return the options with which a workload also deletes keys, or at least leaves some writes alone."""

@@ -56,6 +56,8 @@ class Trial:
     """How often that run has then been repeated, including this time."""
     needs_machine: bool = False
     """Whether the load of other clusters would make the outcome meaningless."""
+    later: tuple[Trial, ...] = ()
+    """The runs whose patterns have become later stages of this one."""
     phase: str = field(default="", compare=False)
     """The phase of `schedule.py` that has chosen the run."""
 
@@ -77,6 +79,10 @@ class Trial:
     def pattern_key(self) -> str:
         """The fault pattern with the index of its system, as `SearchState` stores it: `0 the leader is paused`."""
         return f"{self.subject} {self.words}"
+
+    @property
+    def pattern_keys(self) -> list[str]:
+        return [trial.pattern_key for trial in (self, *self.later)]
 
 
 class FlowFinding(NamedTuple):
@@ -124,6 +130,14 @@ class RunOutcome:
     is_overloaded: bool = False
     """Whether the clients were too many for their own process, or for the healthy cluster."""
     failover_seconds: float | None = None
+    lacks_failover: bool = False
+    """Whether the run had faults, but no failover."""
+    cluster_seconds: float | None = None
+    """See `Learned.cluster_seconds`."""
+    injections: int = 0
+    """The number of faults that the run injected before it ended."""
+    suspected_injections: Mapping[int, list[int]] = field(default_factory=dict)
+    """The numbers of the faults that can explain each of the findings in `sentences`, if the run had several stages."""
     coverage: RunCoverage | None = None
     acceptance: dict[ValueKind, Acceptance] = field(default_factory=dict)
     """How the system has treated each kind of value, if the run's purpose is `values`."""

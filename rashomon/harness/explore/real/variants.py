@@ -3,6 +3,7 @@
     opening   30 clients     .====..                 the first run, whose fault waits long for a failover
     repeated  30 clients     .==.==.==.==.==.        the same pattern again, because many bugs are races during a failover
     short     10 clients     .====..                 one fault
+    patient   10 clients     .================..     if the first run had no failover: some systems wait for 30 or 60 seconds
     light     10 clients     .====..====..           two short faults
     heavy     100 clients    ..============....      one long fault, during which the other replicas compact their logs
 
@@ -12,6 +13,7 @@ see `Learned`.
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Mapping
 from dataclasses import replace
@@ -32,8 +34,12 @@ _LIGHT_PROGRAM_CLIENTS = {"concurrency": 10, "rate_per_second": 30}
 _HEAVY_PROGRAM_CLIENTS = {"concurrency": 20, "rate_per_second": 100}
 SHORT_SECONDS = (3, 8)
 _LONG_SECONDS = (20, 26)
+_PATIENT_SECONDS = 75
+_BRIEF_SECONDS = 2  # a shorter outage is meant to end before a failover
+_SAFE_FAILOVER_FACTOR = 1.5
+_FAILOVER_MARGIN_SECONDS = 2
 
-Variant = Literal["opening", "repeated", "short", "light", "heavy"]
+Variant = Literal["opening", "repeated", "patient", "short", "light", "heavy"]
 _CLIENTS_BY_VARIANT = {"opening": _OPENING_CLIENTS, "repeated": _OPENING_CLIENTS, "heavy": _HEAVY_CLIENTS}
 INJECTIONS_BY_VARIANT = {"repeated": 5, "light": 2}
 
@@ -67,9 +73,25 @@ def with_readers(subject: Subject, choice: RunChoice, stated_options: dict[str, 
 
 def fault_seconds(pattern: FaultPattern, variant: Variant, rng: random.Random) -> int:
     """Choose how long the faults of a pattern last. In the first pass, only an outage waits for the system's timeouts."""
+    if variant == "patient":
+        return _PATIENT_SECONDS
     shortest, longest = _LONG_SECONDS if variant in ("opening", "heavy") else SHORT_SECONDS
     if variant in ("light", "heavy"):
         return rng.randint(shortest, longest)
     lasting = [fault_traits(fault) for fault, options in pattern.faults.items() if "for_seconds" not in options]
     is_outage = any(traits.outage_phrase or traits.is_gradual or traits.category == "client" for traits in lasting)
     return longest if is_outage or len(pattern.faults) > 1 else SHORT_SECONDS[0]
+
+
+def lasting_for_failover(
+    fault: str, options: Mapping[str, Any], seconds: float, failover_seconds: float | None
+) -> float:
+    """Return the duration of a fault. If it is meant to cause a failover, it lasts long enough for that.
+
+    Election timeouts are random, so a failover can take twice as long as the measured one.
+    """
+    may_hit_leader = options.get("target", options.get("from", "all")) not in ("all", "follower")
+    is_outage = fault_traits(fault).outage_phrase is not None and seconds >= _BRIEF_SECONDS
+    if failover_seconds and may_hit_leader and is_outage and seconds < _SAFE_FAILOVER_FACTOR * failover_seconds:
+        return math.ceil(2 * failover_seconds + _FAILOVER_MARGIN_SECONDS)
+    return seconds

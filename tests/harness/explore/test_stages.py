@@ -1,0 +1,127 @@
+"""Fault patterns that share a cluster, and fault durations that follow the failover time. No replicas are started."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from rashomon.harness.engine.scenario import planned_injections
+from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.stages import single_stages
+from rashomon.harness.report.fault_kinds import planned_kinds
+from tests.harness.explore.test_real_search import (  # noqa: F401
+    POSSIBLE_PATTERNS,
+    VALID,
+    describe,
+    has_strace,
+    search_of,
+)
+from tests.support.search_runs import damage, violation
+
+pytestmark = pytest.mark.slow
+
+SLOW = replace(VALID, cluster_seconds=30.0, failover_seconds=1.0, injections=100)
+
+
+def first_pass(search, outcome_of=lambda trial: SLOW):
+    trials = []
+    while search.patterns.untried_patterns():
+        trial = search.next_trial()
+        search.record(trial, replace(outcome_of(trial), acceptance={"unicode": "refused"}))
+        trials += [trial] if trial.purpose == "shape" else []
+    return trials
+
+
+def until_shared(search, stages):
+    while len((trial := search.next_trial()).choice.stages) < stages:
+        search.record(trial, replace(SLOW, acceptance={"unicode": "refused"}))
+    return trial
+
+
+def test_a_slow_cluster_serves_several_patterns_and_a_fast_one_does_not(tmp_path):
+    search = search_of(describe(tmp_path))
+    slow = first_pass(search)
+    fast = first_pass(search_of(describe(tmp_path)), lambda trial: replace(SLOW, cluster_seconds=4.0))
+    assert not any(trial.later for trial in fast)
+    assert len(slow) < 0.65 * len(fast)
+    assert {name for run in search.state.runs for name in run.patterns} == POSSIBLE_PATTERNS
+    followers = {later.words for trial in slow for later in trial.later}
+    assert followers.isdisjoint({"clean stops and crashes", "all are restarted", "all lose power"})
+    for trial in slow:
+        kinds = {*planned_kinds(search.case_of(trial))} - {"network"}
+        assert all({*later.choice.fault_kinds} - {"network"} == kinds for later in trial.later)
+
+
+def test_each_stage_keeps_the_faults_and_times_of_its_pattern(tmp_path):
+    search = search_of(describe(tmp_path))
+    trial = until_shared(search, 3)
+    stages = list(single_stages(trial.choice))
+    assert [(stage.faults, stage.seconds) for stage in stages[1:]] == [
+        (later.choice.faults, later.choice.seconds) for later in trial.later
+    ]
+    injections = planned_injections(search.case_of(trial))
+    for stage in trial.choice.stages[1:]:
+        assert all(not planned.at_seconds < stage.at_seconds < planned.until_seconds + 3 for planned in injections)
+    assert fit_choice(trial.choice, search.subjects[0]) == trial.choice
+
+
+def test_patterns_that_a_run_has_not_reached_get_another_cluster(tmp_path):
+    search = search_of(describe(tmp_path))
+    trial = until_shared(search, 3)
+    first, second, *_ = single_stages(trial.choice)
+    search.record(trial, replace(SLOW, injections=len(first.faults) + len(second.faults)))
+    assert search.state.runs[-1].patterns == [trial.words, trial.later[0].words]
+    assert {(0, later.words) for later in trial.later[1:]} <= {*search.patterns.untried_patterns()}
+
+
+def test_a_running_stage_is_not_started_again_and_stages_begin_within_the_budget(tmp_path):
+    search = search_of(describe(tmp_path))
+    trial = until_shared(search, 3)
+    assert {*search.next_trial([trial]).pattern_keys}.isdisjoint(trial.pattern_keys)
+    assert not search.next_trial(seconds_left=31).later
+
+
+@pytest.mark.parametrize("needs_earlier_stages", [False, True])
+def test_a_finding_is_tried_on_a_fresh_cluster_with_each_suspected_stage(tmp_path, needs_earlier_stages):
+    search = search_of(describe(tmp_path))
+    trial = until_shared(search, 3)
+    stages = list(single_stages(trial.choice))
+    in_second = len(stages[0].faults) + 1
+    lost = violation(damage("lost write", "network"), faults_took_effect=True, injections=100)
+    search.record(trial, replace(lost, suspected_injections={0: [in_second, in_second + len(stages[1].faults)]}))
+    tried = []
+    while (alone := search.next_trial()).purpose == "isolation":
+        tried.append(alone.choice.faults_name)
+        is_cause = alone.choice.faults == stages[2].faults and not needs_earlier_stages
+        search.record(alone, lost if is_cause else SLOW)
+    (finding,) = search.state.findings
+    assert tried == [stages[1].faults_name, stages[2].faults_name]
+    assert finding.best.choice.faults == (trial.choice if needs_earlier_stages else stages[2]).faults
+
+
+def durations(search):
+    trials = search.patterns.first_pass()
+    return {trial.words: [options["for_seconds"] for _, options in trial.choice.named_faults] for trial in trials}
+
+
+def test_a_fault_that_is_meant_to_cause_a_failover_lasts_long_enough(tmp_path):
+    search = search_of(describe(tmp_path))
+    usual = durations(search)
+    search.plans[0].learned.failover_seconds = 1.2
+    assert durations(search) == usual
+    search.plans[0].learned.failover_seconds = 12
+    longer = durations(search)
+    assert longer["the leader is paused"] == [26]
+    assert longer["several pauses"] == [26] * 5
+    assert longer["several restarts"] == [26, 26, 0.5]
+    assert longer["a follower rejoins while the leader is down"] == [3, 26]
+    for name in ("a follower is isolated silently", "the leader is killed while packets are lost", "several bridges"):
+        assert longer[name] == usual[name]
+
+
+def test_without_a_failover_in_the_first_run_the_leader_is_isolated_once_for_much_longer(tmp_path):
+    search = search_of(describe(tmp_path))
+    trials = first_pass(search, lambda trial: replace(VALID, lacks_failover=True))
+    isolations = [trial.choice.named_faults[0][1] for trial in trials if trial.words == "the leader is isolated"]
+    assert [(options["for_seconds"], len(options["at_seconds"])) for options in isolations] == [(26, 1), (75, 1)]
