@@ -49,7 +49,7 @@ def suggest_initial_value(result: CheckResult, record: PairedOperations, model: 
 
 def suggest_other_readings(result: CheckResult, record: PairedOperations, check: _Check) -> None:
     """Add a warning if the verdict is the opposite one when a result or an error has another meaning."""
-    if "warning" in result.statistics or result.verdict == "unknown":
+    if result.verdict == "unknown" or (result.verdict == "violation" and "warning" in result.statistics):
         return
     with suppress(BadInput):  # the model's reads may be unable to return null
         if result.verdict == "valid":
@@ -59,7 +59,7 @@ def suggest_other_readings(result: CheckResult, record: PairedOperations, check:
         if not warning and any(finding.anomaly == "dequeued twice" for finding in result.findings):
             warning = f"the model `queue` allows no redelivery. {AT_LEAST_ONCE_LIMIT}"
         if warning:
-            result.statistics["warning"] = warning
+            result.statistics["warning"] = "; ".join(filter(None, [warning, result.statistics.get("warning")]))
 
 
 def _nothing_found(f: str) -> str:

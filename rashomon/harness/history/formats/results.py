@@ -121,7 +121,7 @@ def with_null_results(record: PairedOperations, failures: Collection[HistoryOper
 
 
 def _interpret_delete_counts(record: PairedOperations) -> None:
-    """Convert the counts that the deletes of a key-value store return. A number that puts return too is a status."""
+    """Convert the counts that the deletes of a key-value store return. A number that may be a status is no count."""
     deletes = [
         operation
         for operation in record.operations
