@@ -1,0 +1,64 @@
+"""The tests that precede a search share one cluster."""
+
+from __future__ import annotations
+
+import json
+import sys
+from itertools import takewhile
+
+import pytest
+
+from tests.harness.explore.end_to_end.test_store_with_past import OPERATIONS, STORE
+from tests.support.trial import Trial, ended
+from tests.support.wired import require_networks, require_strace
+
+
+def trial_with_store(directory, first_start):
+    """Describe a store that adds a line to `clusters` whenever it starts without data."""
+    require_networks()
+    require_strace()
+    script = f"[ -e started ] || {{ touch started; echo >> $HERE/clusters; {first_start}; }}\n"
+    script += f"exec {sys.executable} -IS {STORE}"
+    trial = Trial(directory)
+    trial.place = trial.folder
+    (trial.folder / "store.yaml").write_text(
+        json.dumps({"run": script, "http": {"port": 8000, "operations": OPERATIONS}})
+    )
+    campaign = {"systems": "store.yaml", "replicas": 1, "faults": {"pause": {"for_seconds": 0.5}}}
+    (trial.folder / "plan.yaml").write_text(json.dumps(campaign | {"duration_seconds": 3}))
+    return trial
+
+
+def clusters_of(trial):
+    return len((trial.folder / "clusters").read_text())
+
+
+@pytest.mark.slow
+def test_the_cluster_of_the_check_also_shows_which_files_are_loaded(tmp_path):
+    trial = trial_with_store(tmp_path, "true")
+    code, output = trial.run("explore", "plan.yaml", "--runs", "1")
+    assert code == 0, output
+    assert clusters_of(trial) == 2
+    state = json.loads(next(trial.results.rglob("explore-real.json")).read_text())
+    assert str(STORE) in state["loaded_files"]["0"]["digests"]
+
+
+@pytest.mark.long
+def test_the_values_of_a_slow_store_are_tested_on_that_cluster_too(tmp_path):
+    trial = trial_with_store(tmp_path, "sleep 5")
+    (trial.folder / "plan.yaml").write_text(json.dumps({"systems": "store.yaml", "replicas": 1}))
+    with ended(trial.begin("explore", "plan.yaml", "--jobs", "1")) as process:
+        output = "".join(takewhile(lambda line: not line.startswith("run 1 "), process.stdout))
+        process.terminate()
+        process.communicate()
+    assert "accepted: " in output
+    assert clusters_of(trial) <= 2  # that of the first run may have begun to start
+
+
+@pytest.mark.long
+def test_a_store_that_does_not_start_under_strace_is_checked_without_it(tmp_path):
+    trial = trial_with_store(
+        tmp_path, "grep -q 'TracerPid:.0$' /proc/self/status && ! grep -q 'Seccomp:.2' /proc/self/status || exit 1"
+    )
+    code, output = trial.run("explore", "plan.yaml", "--runs", "1")
+    assert code == 0, output
