@@ -34,7 +34,7 @@ def trial(tmp_path, monkeypatch):
     trial = Trial(tmp_path)
     trial.place = tmp_path
     shutil.copy(unsynced_server.__file__, tmp_path / "server.py")
-    describe(trial, "echo password $STORE_PASSWORD hash seed $PYTHONHASHSEED")
+    describe(trial, "echo password $STORE_PASSWORD hash seed ${PYTHONHASHSEED-}")
     write_plan(trial, recovery_seconds=12)
     return trial
 
