@@ -16,6 +16,7 @@ from rich.markup import escape
 
 from rashomon.cli.check_client import PrintedClientCheck, check_new_clients
 from rashomon.cli.options import executor_and_jobs, interruptible, select_cases
+from rashomon.cli.output.analysis_files import write_analysis
 from rashomon.cli.output.ci import (
     announce_exploration,
     publish_blocked,
@@ -125,30 +126,45 @@ def explore_real(
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
                 tables = _consistency_tables(search)
                 fields["consistency"] = consistency_as_json(tables)
-    remarks = [*_describe_regressions(search, runs_before), *_describe_doubts(search), *_suggest_promise(search)]
+    remarks = [*_describe_regressions(search, runs_before), *_describe_doubts(search)]
+    suggestions = _suggest_promise(search)
     untried_lines = list(_describe_untried(search))
     printer.print_remaining()
     if not interrupt.is_set():
         client_bugs |= _check_clients_after(out, search, results)
-    _print_summary(out, search, outcome, remarks)
+    _print_summary(out, search, outcome, [*remarks, *suggestions])
     print_consistency(out, tables, names_systems=len(subjects) > 1)
     _print_untried(out, search, directory, untried_lines)
     printer.print_list()
     summary = _summarize(title, search, outcome.tallies, directory, campaign)
     summary.consistency = tables
-    summary.notes += [*notes, *remarks, *untried_lines, *printer.notes]
+    summary.notes += [*notes, *remarks, *suggestions, *untried_lines, *printer.notes]
     if client_bugs:
         advice = f" of {', '.join(map(short_name, client_bugs))} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
         summary.notes.append(f"Check the client{advice}")
+        remarks.append(f"Check the client{advice}")
     if failures:
         fields["error"] = f"{describe_failures(failures)}: {search.state.runs[-1].reason}"
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
-    code = publish_exploration(summary, outcome, directory, first.campaign, fields)
+        remarks.append(f"The search ended early, because {describe_failures(failures)}.")
+    elif interrupt.is_set():
+        remarks.append("The search was interrupted.")
+    page, markdown = write_analysis(
+        search,
+        directory,
+        campaign,
+        summary,
+        [*outcome.describe_set_aside(), *remarks],
+        [*untried_lines, *printer.notes],
+    )
+    code = publish_exploration(summary, outcome, directory, first.campaign, fields, markdown)
     if outcome.verdict == "violation" and not _needs_real_time(search):
         from rashomon.cli.explore_servers import offer_virtual_time  # imports the simulation
 
         offer_virtual_time(out, campaign, only)
+    if page:
+        print_plain(out, f"analysis: {page}")
     return code
 
 

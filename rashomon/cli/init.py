@@ -181,7 +181,7 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
     """Write the description, the client and the campaign, and print the next steps. If the description `is_tried`, its
     cluster has already been started.
     """
-    texts = {f"{name}.yaml": HEADING + as_yaml(start.keys) + client.keys}
+    texts = {f"{name}.yaml": HEADING + as_yaml(start.keys | _version_key(start)) + client.keys}
     if client.code:
         texts[f"{name}_client.py"] = client.code
     texts[f"break-{name}.yaml"] = f"systems: {name}.yaml\n{client.workloads}{start.campaign}"
@@ -200,6 +200,14 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
         click.echo(f"  rashomon up {name}.yaml            # start the system, to check the description")
     if not client.missing:
         click.echo(f"  rashomon run break-{name}.yaml     # inject faults, and check the history")
+
+
+def _version_key(start: ReplicaSetup) -> dict[str, str]:
+    from rashomon.analysis.version import propose_version_command  # slow to import
+
+    script = next((line.run for line in start.lines if line.ports), start.keys.get("run", ""))
+    command = propose_version_command(script)
+    return {"version": command} if command else {}
 
 
 def _init_recording(start: ReplicaSetup, name: str, port: int | None, recordings: Sequence[Path]) -> None:

@@ -2,7 +2,7 @@
 
 /                              the home page; `query.py` has its parameters
 /<campaign>/                   the same list for one campaign, with the campaign's state
-/<campaign>/<exploration>/     the cases and saved runs of an exploration
+/<campaign>/<exploration>/     the cases and saved runs of an exploration, or the analysis of a search on real replicas
 /<campaign>/<run>/             the report of a run, with links back and the marks of its findings
 /-/compare?pick=A&pick=B       two runs side by side
 /?files                        the files of the results directory
@@ -16,11 +16,15 @@ from pathlib import Path
 
 from flask import Flask, Response, request
 
+from rashomon.analysis.analysis import analyze_saved_search
+from rashomon.analysis.page import ANALYSIS_FILE, analysis_page, analysis_script, is_analysis_of
+from rashomon.harness.explore.real.earlier_formats import read_state
+from rashomon.harness.explore.real.resume import STATE
 from rashomon.harness.report.comparison.page import comparison_page
 from rashomon.harness.report.comparison.run import read_compared_run
 from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.report.page import report_page
-from rashomon.harness.report.render import scripts, with_navigation
+from rashomon.harness.report.render import policy, scripts, with_navigation
 from rashomon.harness.report.run_directory import is_run_directory, read_run_directory
 from rashomon.harness.report.server import find_path, make_app
 from rashomon.home.catalog import Catalog
@@ -77,6 +81,8 @@ class _Site:
         entry = overview.entries_by_path.get(path)
         if name != "index.html" and is_run_directory(directory):
             return self._report(directory, overview, entry)
+        if entry is not None and entry.cases and name != "index.html" and (directory / STATE).is_file():
+            return self._analysis(directory, overview, entry)
         if entry is not None and name != "index.html":
             template = "home_exploration.html" if entry.cases else "home_message.html"
             return self._page(template, overview, entry=entry, title=entry.case or entry.name, message=entry.headline)
@@ -107,6 +113,25 @@ class _Site:
                 )
                 return self._page("home_message.html", overview, entry=entry, title=directory.name, message=message)
         return self._with_links(page, overview, entry) if directory != self._root else _html(page)
+
+    def _analysis(self, directory: Path, overview: Overview, entry: ResultEntry) -> Response:
+        """Serve the stored analysis of a search. If it is missing or outdated, render one without saving it."""
+        file = directory / ANALYSIS_FILE
+        try:
+            page = _read_page(file) if file.is_file() and not file.is_symlink() else ""
+            state = read_state((directory / STATE).read_bytes())
+            if not is_analysis_of(page, state):
+                page = analysis_page(analyze_saved_search(state, directory))
+        except Exception as error:  # the files may contain anything
+            message = (
+                f"The analysis cannot be shown, because the files of the search are damaged ({type(error).__name__})."
+            )
+            return self._page("home_message.html", overview, entry=entry, title=entry.case, message=message)
+        response = self._with_links(page, overview, entry) if directory != self._root else _html(page)
+        response.headers["Content-Security-Policy"] = f"sandbox allow-scripts; {policy(analysis_script())}"
+        if entry.status == "running":
+            response.headers["Refresh"] = "30"
+        return response
 
     def _stored_comparison(self, relative: str) -> Response | None:
         file = find_path(self._root, relative)

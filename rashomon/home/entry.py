@@ -43,19 +43,6 @@ class ExploredCase:
 
 
 @dataclass(frozen=True)
-class ListedFinding:
-    """A finding of a search on real replicas."""
-
-    label: str
-    """The name under which the terminal and the consistency report show it, such as `finding 2`."""
-    anomalies: str
-    sentence: str
-    case: str
-    run: str
-    """The name of the run directory that shows it."""
-
-
-@dataclass(frozen=True)
 class ResultEntry:
     """A run or an exploration. All strings are plain text."""
 
@@ -88,8 +75,6 @@ class ResultEntry:
     """What a run contributes to the consistency report of its campaign."""
     consistency: tuple[ConsistencyTable, ...] = ()
     """The consistency report of an exploration."""
-    findings: tuple[ListedFinding, ...] = ()
-    """The findings of a search on real replicas, the worst first."""
 
     @property
     def campaign(self) -> str:

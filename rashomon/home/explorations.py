@@ -12,7 +12,7 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from rashomon.harness.campaign.case_names import without_seed
+from rashomon.analysis.saved_runs import split_case
 from rashomon.harness.campaign.expectation import anomaly_name
 from rashomon.harness.checkers.result import Verdict, worst
 from rashomon.harness.checkers.text.finding_text import first_line
@@ -26,7 +26,7 @@ from rashomon.harness.report.consistency import ConsistencyTable
 from rashomon.harness.report.parse_results import VERDICTS
 from rashomon.harness.report.text import as_dictionaries, as_integer, as_number, format_seconds, plain_text
 from rashomon.harness.text import counted, list_first
-from rashomon.home.entry import ExploredCase, ListedFinding, ResultEntry, start_time
+from rashomon.home.entry import ExploredCase, ResultEntry, start_time
 from rashomon.simulation.selftest import table as selftest
 
 _INTERRUPTED = "it was stopped before its end"
@@ -95,24 +95,7 @@ def _read_real(file: Path, path: str) -> ResultEntry:
     verdict = worst(_verdict(case.status) for case in cases) if cases else "unknown"
     entry = ResultEntry(path, start_time(file.parent), verdict, _headline(cases, len(state.runs)))
     entry = replace(entry, cluster="real replicas", seed=str(state.seed), consistency=tuple(filter(None, tables)))
-    return _with_cases(replace(entry, findings=_listed_findings(state)), cases, state.seconds)
-
-
-def _listed_findings(state: SearchState) -> tuple[ListedFinding, ...]:
-    finding_by_label = {f"finding {number + 1}": state.findings[number] for number in state.worst_first()}
-    for earlier in filter(lambda earlier: earlier.is_pending, state.earlier_findings):
-        finding_by_label[f"earlier finding {earlier.number + 1}"] = earlier.finding
-    case_by_folder = {run.folder: run.case for run in state.runs}
-    return tuple(
-        ListedFinding(
-            label=label,
-            anomalies=plain_text(", ".join(finding.anomalies)),
-            sentence=first_line(plain_text(finding.sentence)),
-            case=plain_text(without_seed(case_by_folder.get(finding.folder, ""))),
-            run="".join(_directory_names([finding.folder])),
-        )
-        for label, finding in finding_by_label.items()
-    )
+    return _with_cases(entry, cases, state.seconds)
 
 
 def _real_case(state: SearchState, subject: int) -> ExploredCase:
@@ -123,7 +106,7 @@ def _real_case(state: SearchState, subject: int) -> ExploredCase:
     valid = f"{tally.counts['valid']} of {len(runs)} runs were valid"
     sentence = runs[-1].reason if has_failed else valid if tally.verdict == "valid" else tally.reason
     return ExploredCase(
-        case=_system(plain_text(without_seed(runs[0].case))),
+        case=plain_text(split_case(runs[0].case).system),
         status="failed" if has_failed else tally.verdict,
         as_expected=tally.as_expected,
         sentence=first_line(plain_text(findings[0].sentence if findings else sentence)),
@@ -179,7 +162,7 @@ def _with_cases(entry: ResultEntry, cases: tuple[ExploredCase, ...], seconds: fl
         figures=f"took {format_seconds(seconds)}",
         cases=cases,
         case=f"exploration of {'; '.join(case.case for case in cases)}",
-        system=_list(_system(case.case) for case in cases),
+        system=_list(split_case(case.case).system for case in cases),
         faults="randomized",
         anomalies=tuple(dict.fromkeys(name for case in cases for name in case.anomalies)),
     )
@@ -192,11 +175,6 @@ def _headline(cases: Iterable[ExploredCase], runs: int) -> str:
 
 def _list(names: Iterable[str]) -> str:
     return list_first(list(dict.fromkeys(names)), 3)
-
-
-def _system(case: str) -> str:
-    """Return the first part of a case's name, which is the system with its options."""
-    return re.split(r", (?![^()]*\))", case, maxsplit=1)[0]
 
 
 def _directory_names(folders: Iterable[object]) -> tuple[str, ...]:

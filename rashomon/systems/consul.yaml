@@ -3,6 +3,7 @@ description: >-
   Consul's key-value store. The option `reads` is `consistent`, `default` (rarely stale) or `stale` (served from any replica's
   local copy).
 leader_role: Leader
+version: PATH=$PATH:/opt/rashomon/consul/bin consul version
 options: {reads: consistent, snapshot_entries: 0}  # 0 keeps the defaults of Consul
 search_options: {snapshot_entries: 100}
 # Consul does not sync the node ID that it generates, and cannot start with an empty ID file after a power loss.

@@ -3,6 +3,7 @@
 # that is less far behind receives a snapshot only if the leader has restarted since.
 description: >-
   etcd, a key-value store based on Raft. With `serializable: true`, reads use a replica's local copy and may be stale.
+version: etcd --version
 client: etcd_client.py:Etcd
 leader_role: leader
 options: {serializable: false, lease_seconds: 2.0, snapshot_count: 0}  # 0 keeps the default of etcd

@@ -2,6 +2,7 @@
 description: >-
   MariaDB Galera Cluster. With `sync_wait: 0`, reads may be stale. With `flush: 0`, killing all replicas loses acknowledged
   writes.
+version: PATH=$PATH:/usr/sbin mariadbd --version
 client: galera_client.py:Galera
 user: mysql
 options: {sync_wait: 7, flush: 1}

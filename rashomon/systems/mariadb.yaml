@@ -1,6 +1,7 @@
 # Needs the Debian package mariadb-server and the Python package PyMySQL.
 description: >-
   A single MariaDB server, for testing transactions. Needs `replicas: 1`.
+version: PATH=$PATH:/usr/sbin mariadbd --version
 client: mariadb_client.py:MariaDB
 user: mysql
 options: {isolation: repeatable read, lock_wait_timeout: 50}

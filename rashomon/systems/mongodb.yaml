@@ -2,6 +2,7 @@
 description: >-
   A MongoDB replica set. With `write_concern: "1"`, acknowledged writes may be lost. With `read_concern: local`, reads may be
   stale.
+version: PATH=$PATH:/opt/rashomon/mongodb/bin mongod --version
 client: mongodb_client.py:MongoDB
 leader_role: primary
 options: {write_concern: majority, read_concern: linearizable}

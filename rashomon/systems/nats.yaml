@@ -3,6 +3,7 @@
 # `sync_interval` is `always`. Version 2.9 may apply two compare-and-sets that expect the same value.
 description: >-
   A NATS JetStream key-value bucket. With `direct_reads: true`, reads use any replica's local copy and may be stale.
+version: PATH=$PATH:/usr/sbin nats-server --version
 client: nats_client.py:Nats
 leader_role: leader
 options: {direct_reads: false, sync_interval: ""}  # `always` syncs every write (needs version 2.10)

@@ -2,6 +2,7 @@
 description: >-
   PostgreSQL with synchronous standbys and no failover; n1 is always the primary. With `local_reads: true`, standbys serve
   reads.
+version: $(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1)/postgres --version
 client: postgresql_client.py:PostgreSQL
 leader_role: primary
 user: postgres

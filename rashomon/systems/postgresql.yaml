@@ -5,6 +5,7 @@
 description: >-
   PostgreSQL with failover by Patroni and etcd. A failover can lose acknowledged writes unless `synchronous: true` (Patroni's
   synchronous_mode) is set.
+version: echo $($(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1)/postgres --version) with Patroni $patroni
 client: postgresql_client.py:PostgreSQL
 leader_role: primary
 user: postgres

@@ -5,6 +5,7 @@ description: >-
   A Flask service on the Raft library PySyncObj. With `local_reads: true`, reads may be stale. With `version: 0.3.14`, a
   restarted replica forgets its term and vote.
 leader_role: leader
+version: echo PySyncObj $version
 options: {local_reads: false, version: 0.3.17, snapshot_entries: 5000, state_kb: 0}
 run: exec /opt/rashomon/pysyncobj-$version/bin/python $HERE/pysyncobj_service.py $local_reads $snapshot_entries $state_kb
 http:

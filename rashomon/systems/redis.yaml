@@ -2,6 +2,7 @@
 # Redis syncs only once per second, so a power loss also discards acknowledged writes.
 description: >-
   Redis with failover by Sentinel. Replication is asynchronous, so partitioning the primary loses acknowledged writes.
+version: redis-server --version
 client: redis_client.py:Redis
 leader_role: primary
 options: {sentinel: true, aof_rewrite_size: 64mb, backlog_size: 1mb}

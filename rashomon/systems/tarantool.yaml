@@ -5,6 +5,7 @@
 description: >-
   Tarantool with a single master. With `local_reads: true`, reads may be stale. With `synchronous: true`, writes wait for a
   majority.
+version: tarantool --version
 client: tarantool_client.py:Tarantool
 leader_role: master
 options: {synchronous: false, local_reads: false, wal_mode: write}  # wal_mode `fsync` survives a power loss

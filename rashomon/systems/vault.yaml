@@ -2,6 +2,7 @@
 description: >-
   HashiCorp Vault with integrated (Raft) storage and the key-value secrets engine. Reads are stale in rare cases.
 leader_role: active
+version: PATH=$PATH:/opt/rashomon/vault/bin vault version
 options: {snapshot_entries: 0}  # 0 keeps the defaults of Vault
 search_options: {snapshot_entries: 100}
 ready_seconds: 60

@@ -5,6 +5,7 @@
 description: >-
   ZooKeeper. Reads use a replica's local copy and may be stale, unless `majority_reads: true` makes a majority confirm each
   read.
+version: java -cp /usr/share/java/zookeeper.jar org.apache.zookeeper.version.VersionInfoMain
 client: zookeeper_client.py:ZooKeeper
 leader_role: leader
 options: {sync: false, majority_reads: false, snapshot_count: 100000}

@@ -11,6 +11,7 @@ import yaml
 HEADING = '# All keys: see "System description keys" in the manual.\n'
 _END = "\n..."  # PyYAML appends this end marker to a document that is a single scalar
 _COMMENT_BY_KEY = {
+    "version": "names the product in the analysis of a search",
     "open_input": "the replicas' standard input stays open, as in a terminal",
     "data_paths": "every run begins without these files",
 }

@@ -143,7 +143,7 @@ def publish(
     try:
         append_to_job_page(summary, heading)
     except OSError as error:
-        _warn(f"cannot append the summary to the file that GITHUB_STEP_SUMMARY names ({error.strerror})")
+        warn(f"cannot append the summary to the file that GITHUB_STEP_SUMMARY names ({error.strerror})")
     return code
 
 
@@ -174,10 +174,18 @@ def announce_exploration(campaign: str, names: Iterable[str], results: Path) -> 
 
 
 def publish_exploration(
-    summary: JobSummary, outcome: CommandOutcome, directory: Path, campaign: str, fields: JsonFields
+    summary: JobSummary,
+    outcome: CommandOutcome,
+    directory: Path,
+    campaign: str,
+    fields: JsonFields,
+    markdown: JobSummary | None = None,
 ) -> int:
-    """Like `publish`, but also write the JUnit files of the exploration and of its campaign."""
-    code = publish(summary, outcome, directory, fields)
+    """Like `publish`, but also write the JUnit files of the exploration and of its campaign.
+
+    `markdown` replaces `summary` everywhere except in the JUnit files.
+    """
+    code = publish(markdown or summary, outcome, directory, fields)
     cases = publish_junit(summary, outcome, directory, campaign, _EXPLORE)
     with _warning_if_unwritable(directory.parent / JUNIT_FILE):
         update_junit_file(directory.parent, cases)
@@ -196,8 +204,8 @@ def _warning_if_unwritable(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        _warn(f"cannot write {path} ({error.strerror})")
+        warn(f"cannot write {path} ({error.strerror})")
 
 
-def _warn(sentence: str) -> None:
+def warn(sentence: str) -> None:
     click.echo(f"rashomon: warning: {visible(sentence)}", err=True)

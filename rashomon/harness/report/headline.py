@@ -250,13 +250,18 @@ class Causes:
         return None
 
 
-def read_causes(run: RunDirectory, operations: Sequence[DisplayedOperation] = ()) -> Causes:
-    """Read the worst findings, the faults and the roles of a run. The findings' pictures also show nearby `operations`."""
+def read_causes(
+    run: RunDirectory, operations: Sequence[DisplayedOperation] = (), numbers: Sequence[int] = ()
+) -> Causes:
+    """Read the faults and roles of a run, and its worst findings or those with these `numbers`.
+
+    The findings' pictures also show nearby `operations`.
+    """
     end = last_time([*run.events, *run.statuses])
     faults = find_injections(run.events)
     views = read_findings(run.results.checks, operations, faults, end)
-    findings = [views[index] for index in worst_first(run.results)[:_MAX_FINDINGS]]
-    lost_by_key = _lost_counts_by_key(run.results)
+    findings = [views[index] for index in numbers or worst_first(run.results)[:_MAX_FINDINGS]]
+    lost_by_key = lost_counts_by_key(run.results)
     if any(finding.anomaly == "stale read" and finding.key in lost_by_key for finding in findings):
         lost = _lost_write_indexes(read_operations(run.events), lost_by_key)
         findings = [_rename_if_lost(finding, lost) for finding in findings]
@@ -314,7 +319,7 @@ def _latest_hindrance(earlier: Sequence[DisplayedOperation]) -> int | None:
     return max(ends) + _IN_FLIGHT_NS if ends else None
 
 
-def _lost_counts_by_key(result: RunResult) -> dict[str, int]:
+def lost_counts_by_key(result: RunResult) -> dict[str, int]:
     """Return the number of acknowledged operations that were lost on each key, according to the checkers' statistics."""
     statistics = [as_dictionary(check.statistics.get("gone")) for check in result.checks]
     return {

@@ -77,7 +77,7 @@ class JobSummary:
 
     @property
     def _longest_list(self) -> int:
-        return max(map(len, (self.rows, self.sections, self.notes, self.lead, self.consistency)))
+        return max(len(self.rows), len(self.sections), len(self.notes), len(self.lead), len(self.consistency))
 
     def _render(self, outcome: str, limit: int) -> str:
         rows = self.rows if len(self.rows) <= limit else sorted(self.rows, key=lambda row: row.as_expected)[:limit]

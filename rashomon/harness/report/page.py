@@ -120,7 +120,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
     why = (result.kept and plain_text(result.kept.sentence, 2000)) or (
         _explain_first(run, findings[0]) if findings else ""
     )
-    flows = _read_flows(run)
+    flows = read_flows(run)
     script = scripts()
     html = render(
         "report.html",
@@ -250,8 +250,8 @@ def advice_for(system: str) -> ClientAdvice:
         return CLASS_ADVICE
 
 
-def _read_flows(run: RunDirectory) -> object | None:
-    """The checker selects the section, because a history can be checked without a workload."""
+def read_flows(run: RunDirectory) -> object | None:
+    """Return the section about flows. The checker selects it, because a history can be checked without a workload."""
     if not run.results.statistics(FLOWS):
         return None
     section: type[ReportSection] = load_part(FLOWS_EXTENSION.report)

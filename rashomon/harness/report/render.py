@@ -29,7 +29,7 @@ _START_OF_BODY = re.compile(r'<body>\n?(<nav id="way-back".*?</nav>\n?)?', re.DO
 
 def render(template: str, **values: Any) -> str:
     """Render a template with these values."""
-    return _environment().get_template(template).render(**values)
+    return environment().get_template(template).render(**values)
 
 
 def with_navigation(page: str, navigation: str) -> str:
@@ -73,7 +73,8 @@ def _static(name: str) -> str:
 
 
 @cache
-def _environment() -> Environment:
+def environment() -> Environment:
+    """Return the environment of the templates."""
     environment = Environment(
         loader=FileSystemLoader(_HERE / "templates"),
         autoescape=True,

@@ -58,7 +58,7 @@ def edit_state(edit):
 def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, tmp_path, monkeypatch):
     (failed,), document, _ = explore(LOST)
     assert (document["exit_code"], document["verdict"]) == (1, "violation")
-    assert "Finding 1: lost write" in Path(document["summary"]).read_text("utf-8")
+    assert "Finding 1: Lost write" in Path(document["summary"]).read_text("utf-8")
     monkeypatch.chdir((tmp_path / "first").rename(tmp_path / "second"))
     for path in map(Path, ("mine.yaml", "client.py", "serve.sh", "plan.yaml")):
         path.write_bytes(path.read_bytes().replace(b"\n", b"\r\n"))

@@ -71,6 +71,7 @@ CLIENTS: dict[str, dict[str, Any]] = {
 }
 OPTIONAL: dict[str, Any] = {
     "description": "A store.",
+    "version": "store --version",
     "setup": "make certificates",
     "prepare": "init",
     "assemble": "join",
@@ -268,6 +269,7 @@ def observe(system: ExternalSystem) -> list[object]:
     """Return what a system hands to the rest of the harness."""
     description, options = system.description, system.options.model_dump()
     seen: list[object] = [description.description]  # `rashomon list systems` prints it
+    seen.append(description.version)  # the analysis of a search runs it
     seen += [system.replicas, system.parts, system.addresses, system.services(1), getattr(system, "compose_path", None)]
     seen += [system.leader_role, system.record_name, system.survived_faults, system.ready_seconds]
     seen += [system.maintenance, system.search_options]

@@ -74,6 +74,9 @@ def test_ctrl_c_keeps_a_finding_and_its_campaign_shows_it(tmp_path):
         assert process.wait() == 1, output
     assert snapshot("the next invocation will continue to reduce it") in wording(output)
     assert "lost write" in state_of(trial)["findings"][0]["anomalies"]
+    (page,) = trial.results.glob("plan/*-explore/report.html")
+    assert output.endswith(f"analysis: {page}\n")
+    assert "The search was interrupted." in page.read_text() and 'class="picture' in page.read_text()
     wait_for(lambda: not trial.running())
 
     (campaign,) = trial.results.glob("plan/*-explore/finding-1.yaml")

@@ -1,0 +1,27 @@
+"""The analysis of a search on real replicas: `report.html` and `summary.md` in the search's directory.
+
+    analysis.py        `Analysis`, the content of both files
+    tested_system.py   the set-up of a system, and the limits of the method for it
+    version.py         the version command, or the program's checksum
+    named_files.py     the files that a description names
+    secrets.py         finds and hides passwords and tokens
+    findings.py        chooses the run that shows a finding best, and reads its proof
+    saved_runs.py      finds the run directories
+    stack_trace.py     the lines of a log around the error of a crash
+    availability.py    how long writes and reads failed, and their latency
+    matrix.py          the consistency reports of all systems in one table
+    sentences.py       the opening paragraphs
+    page.py            renders the HTML
+    issue_text.py      the Markdown
+
+Design decisions:
+
+**The analysis explains nothing itself.** Its headlines, proofs and pictures are those of a run's report, and its table is
+the consistency report. It only chooses among the runs and adds them up, so it cannot contradict them.
+
+**Both files are meant to be sent.** Every string passes through `Secrets.hide` when it is rendered, so a new part of the
+page needs no care of its own. A configuration file is shown only if nothing in it suggests a credential.
+
+**Only the search knows the set-up.** `rashomon serve` runs no command and reads no file outside the results. It shows the
+stored page, or else a page without the set-up that says so.
+"""

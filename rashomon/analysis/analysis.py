@@ -1,0 +1,166 @@
+"""Collects the content of an analysis from a saved search and its run directories."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+import yaml
+
+from rashomon.analysis.availability import ServiceTimes, measure_availability
+from rashomon.analysis.findings import AnalyzedFinding, analyze_findings
+from rashomon.analysis.matrix import Matrix
+from rashomon.analysis.saved_runs import find_run, split_case
+from rashomon.analysis.secrets import Secrets
+from rashomon.analysis.tested_system import TestedSystem, campaign_text, describe_systems
+from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.explore.real.resume import campaign_path
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.state import Run, SearchState
+from rashomon.harness.outcome import Tally
+from rashomon.harness.report.consistency import ConsistencyTable
+from rashomon.harness.report.fault_kinds import POWER_LOSS
+from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.run_result import RunResult
+
+_MAX_PROOFS = 25
+_REPEATS = ("repetition", "reduction", "control", "isolation", "point isolation", "recheck", "regression")
+
+
+class TriedPattern(NamedTuple):
+    """The runs that had the same faults."""
+
+    faults: str
+    workloads: list[str]
+    verdicts: Counter[str]
+    findings: list[str]
+
+
+@dataclass
+class SystemAnalysis:
+    """One system of a search, with its results."""
+
+    setup: TestedSystem
+    runs: list[Run]
+    tally: Tally
+    table: ConsistencyTable | None
+    availability: ServiceTimes
+    findings: list[AnalyzedFinding]
+    patterns: list[TriedPattern]
+
+    @property
+    def limits(self) -> Iterator[str]:
+        """The sentences about the limits of the method that apply to this system."""
+        yield from self.setup.limits
+        cells = [cell for row in self.table.rows for cell in row.cells] if self.table else []
+        if any(cell.faults == POWER_LOSS and cell.state != "not tested" for cell in cells):
+            yield (
+                "A power loss was simulated by discarding what the replica had written and not synced. Creating, renaming "
+                "and removing a file counted as durable at once, so a missing sync of a directory cannot be detected."
+            )
+        if any(cell.state == "measured" for cell in cells):
+            yield "The description allows some anomalies, such as stale reads, so their cells only say how bad they were."
+
+
+@dataclass
+class Analysis:
+    """The content of `report.html` and `summary.md`. Its strings may contain secrets until `secrets` has hidden them."""
+
+    directory: Path
+    state: SearchState
+    systems: list[SystemAnalysis]
+    findings: list[AnalyzedFinding]
+    secrets: Secrets
+    has_setup: bool
+    """False if it was built from the saved search alone."""
+    sample: RunResult | None
+    """The result of any run, for the date and the machine."""
+    remarks: Sequence[str] = ()
+    """Sentences about the search that readers need before they trust its results."""
+    untried: Sequence[str] = ()
+    """Sentences about what was not tried, apart from fault patterns."""
+
+    @property
+    def matrix(self) -> Matrix:
+        return Matrix([system.table for system in self.systems if system.table])
+
+    def system_of(self, finding: AnalyzedFinding) -> SystemAnalysis:
+        return next(system for system in self.systems if any(own is finding for own in system.findings))
+
+
+def analyze_search(search: Search, directory: Path, remarks: Sequence[str], untried: Sequence[str]) -> Analysis:
+    """Return the analysis of a search that this process has executed."""
+    setups, secrets = describe_systems(search)
+    analysis = _analyze(search.state, directory, dict(enumerate(setups)), secrets, has_setup=True)
+    analysis.remarks = remarks
+    analysis.untried = untried
+    return analysis
+
+
+def analyze_saved_search(state: SearchState, directory: Path) -> Analysis:
+    """Return the analysis of a search without its set-up. This reads only the results, and runs no command."""
+    name_by_subject = {run.subject: split_case(run.case).system for run in reversed(state.runs)}
+    for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
+        name_by_subject.setdefault(finding.subject, finding.best.choice.system)
+    setups = {subject: TestedSystem(name) for subject, name in sorted(name_by_subject.items())}
+    return _analyze(state, directory, setups, Secrets(), has_setup=False)
+
+
+def _analyze(
+    state: SearchState, directory: Path, setups: dict[int, TestedSystem], secrets: Secrets, has_setup: bool
+) -> Analysis:
+    findings = analyze_findings(state, directory, _MAX_PROOFS)
+    systems = []
+    for subject, setup in setups.items():
+        runs = [run for run in state.runs if run.subject == subject]
+        table = table_of_search(state, subject, setup.name)
+        own = [finding for finding in findings if finding.saved.subject == subject]
+        for finding in own:
+            _complete(finding, setup, table, directory, secrets)
+        availability = measure_availability(state, subject, directory, len(setups))
+        tally = state.tally(subject, setup.name)
+        systems.append(SystemAnalysis(setup, runs, tally, table, availability, own, _tried_patterns(runs, state)))
+    path = next(filter(None, (find_run(directory, run.folder) for run in reversed(state.runs))), None)
+    return Analysis(directory, state, systems, findings, secrets, has_setup, read_results(path, []) if path else None)
+
+
+def _complete(
+    finding: AnalyzedFinding, setup: TestedSystem, table: ConsistencyTable | None, directory: Path, secrets: Secrets
+) -> None:
+    """Add what the finding's system and the search's directory know about it."""
+    cells = [cell for row in table.rows for cell in row.cells] if table else []
+    own_cells = [cell for cell in cells if any(entry.text == finding.label for entry in cell.evidence)]
+    finding.kinds = [
+        kind for kind in (table.columns if table else ()) if any(cell.faults == kind for cell in own_cells)
+    ]
+    if finding.index is None:
+        return
+    finding.design = setup.design_by_finding.get(finding.index, finding.design)
+    path = campaign_path(directory, finding.index)
+    with suppress(OSError, ValueError, yaml.YAMLError):
+        if path.is_file() and not path.is_symlink():
+            finding.campaign = campaign_text(path.read_text("utf-8"), setup, secrets)
+
+
+def finding_labels(run: Run, state: SearchState) -> list[str]:
+    """Return the labels of the findings that a run has shown, under the numbers that they have after merging."""
+    indexes = {index for index, finding in enumerate(state.findings) if finding.folder == run.folder}
+    indexes.update(index for index in run.findings if 0 <= index < len(state.findings))
+    merged = (state.findings[index].merged_into for index in indexes)
+    current = {index if into is None else into for index, into in zip(indexes, merged, strict=True)}
+    return [f"finding {index + 1}" for index in sorted(current)]
+
+
+def _tried_patterns(runs: Sequence[Run], state: SearchState) -> list[TriedPattern]:
+    pattern_by_faults: dict[str, TriedPattern] = {}
+    for run in (run for run in runs if run.purpose not in _REPEATS):
+        case = split_case(run.case)
+        pattern = pattern_by_faults.setdefault(case.faults, TriedPattern(case.faults, [], Counter(), []))
+        pattern.verdicts[run.verdict] += 1
+        pattern.workloads[:] = dict.fromkeys([*pattern.workloads, case.workload])
+        pattern.findings[:] = dict.fromkeys([*pattern.findings, *finding_labels(run, state)])
+    return list(pattern_by_faults.values())

@@ -1,0 +1,253 @@
+"""Prepares each finding of a search from the run that shows it best."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import NamedTuple
+
+from rashomon.analysis.saved_runs import find_run
+from rashomon.analysis.stack_trace import stack_trace
+from rashomon.harness.checkers import guarantees
+from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
+from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.explore.real.sightings import rank_of
+from rashomon.harness.explore.real.state import RealFinding, SearchState
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.functions import READS
+from rashomon.harness.report.explanation.path_cause import NOT_RECEIVED
+from rashomon.harness.report.fault_kinds import CRASH, PAUSE, POWER_LOSS, kind_of_injection
+from rashomon.harness.report.headline import headline_of_finding, lost_counts_by_key, read_causes
+from rashomon.harness.report.log_lines import read_log_lines
+from rashomon.harness.report.operations import read_operations
+from rashomon.harness.report.page import FindingMessages, finding_messages, read_flows
+from rashomon.harness.report.pictures.finding import FindingView
+from rashomon.harness.report.run_directory import RunDirectory, read_run_directory
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.systems.death import quoted_error
+from rashomon.harness.text import capitalize, counted, join_names, shorten
+
+_MAX_LISTED_FAULTS = 5
+_MAX_EVENTS_FOR_CONTEXT = 200_000
+_MAX_ERROR_LENGTH = 160
+_EXPECTATION_BY_GUARANTEE = {
+    guarantees.WRITES_KEPT: "An acknowledged write stays visible until it is overwritten or deleted.",
+    guarantees.DELETES_KEPT: "After an acknowledged delete, the key stays absent until it is written again.",
+    guarantees.REPLICAS_RECOVER: "Once the faults have ended, every replica runs, catches up and serves requests.",
+    guarantees.READS_CURRENT: "A read returns the latest write that was acknowledged before the read began, or a newer one.",
+    guarantees.TRANSACTIONS_ISOLATED: "Transactions show only the anomalies that their isolation level allows.",
+    guarantees.ASSERTIONS_HOLD: "The assertions of the description hold after the recovery.",
+    guarantees.LIMITS_MET: "The system stays within the limits of the campaign.",
+}
+_ANY_EXPECTATION = "The results can be explained by executing the requests one after the other."
+_ACTION_BY_KIND = {
+    CRASH: "kill {} with SIGKILL",
+    POWER_LOSS: "cut the power of {}",
+    PAUSE: "pause {}",
+}
+_DESIGN_BY_ANOMALY = {
+    REPLICA_BEHIND: "If a replica may lack a write forever, the line `converges: false` in the description declares that.",
+    NO_PROGRESS: "If an operator has to act after such a fault, the description's `recover` script can take that step.",
+}
+
+
+class RunExcerpt(NamedTuple):
+    """The part of a run's report that shows a finding."""
+
+    run: str
+    """The name of the run's directory."""
+    view: FindingView
+    messages: FindingMessages
+    flows: object | None
+
+
+@dataclass
+class AnalyzedFinding:
+    """One finding of a search. Without its run, only the fields that the saved search has are set."""
+
+    label: str
+    """Such as `finding 2`, as in the cells of the table."""
+    saved: RealFinding
+    headline: str
+    observed: Sequence[str]
+    index: int | None = None
+    """The index in `SearchState.findings`. None for a finding from before a change of the system."""
+    damage: str = ""
+    pattern: str = ""
+    """The name of the faults of its run, such as `the leader is isolated`."""
+    steps: Sequence[str] = ()
+    error: str = ""
+    """The line with which a replica crashed."""
+    trace: str = ""
+    proof: RunExcerpt | None = None
+    design: str = ""
+    """The sentence that names the line with which the behavior can be declared as intended."""
+    campaign: str = ""
+    kinds: list[str] = field(default_factory=list)
+    """The kinds of fault under which it stands in the table."""
+
+    @property
+    def anchor(self) -> str:
+        return self.label.replace(" ", "-")
+
+    @property
+    def expected(self) -> str:
+        return (
+            _ANY_EXPECTATION
+            if self.saved.is_final
+            else _EXPECTATION_BY_GUARANTEE.get(self.saved.guarantee, _ANY_EXPECTATION)
+        )
+
+    @property
+    def crash_points(self) -> list[str]:
+        return [held.describe_kill() for held in self.saved.confirmed_crashes]
+
+    @property
+    def recurrence(self) -> str:
+        saved = self.saved
+        if self.index is None:
+            return "It was found before the system changed, and too few repeats since then have shown that it is fixed."
+        if saved.is_final:
+            return "The run that found it has repeated it."
+        occurrence = f"It occurred in {counted(saved.runs, 'run')} of the search"
+        if not saved.best.tried:
+            return f"{occurrence}. The search has not tried to reproduce it yet."
+        reduced = f" The run was reduced: {', '.join(saved.changes)}." if saved.changes else ""
+        return f"{occurrence}, and was {saved.reproduction}.{reduced}"
+
+
+def analyze_findings(state: SearchState, directory: Path, max_proofs: int) -> list[AnalyzedFinding]:
+    """Return the findings that count, the worst first. Only the first `max_proofs` get a proof."""
+    findings = [_from_state(f"finding {index + 1}", state.findings[index], index) for index in state.worst_first()]
+    pending = (earlier for earlier in state.earlier_findings if earlier.is_pending)
+    findings += [_from_state(f"earlier finding {earlier.number + 1}", earlier.finding, None) for earlier in pending]
+    for position, finding in enumerate(findings[:max_proofs]):
+        for folder, number in _examples(state, finding):
+            with suppress(Exception):  # the files of a run may contain anything
+                if path := find_run(directory, folder):
+                    findings[position] = _with_proof(finding, read_run_directory(path), number)
+                    break
+    return findings
+
+
+def _from_state(label: str, saved: RealFinding, index: int | None) -> AnalyzedFinding:
+    lines = saved.sentence.splitlines()
+    headline = (
+        lines[0].rstrip(".") if saved.is_final and lines else capitalize(", ".join(saved.anomalies) or "violation")
+    )
+    finding = AnalyzedFinding(label, saved, f"{headline} ({saved.cause})" if saved.cause else headline, lines, index)
+    finding.pattern = saved.best.choice.faults_name
+    finding.steps = [_describe_start(saved), f"Inject these faults: {finding.pattern or 'none'}."]
+    finding.design = _describe_design(saved)
+    return finding
+
+
+def _describe_design(saved: RealFinding) -> str:
+    anomaly = "".join(saved.anomalies[:1])
+    if saved.guarantee == guarantees.WRITES_KEPT and any(damage.faults for damage in saved.sightings):
+        return (
+            "If this configuration is not meant to keep writes under such a fault, the line "
+            f"`expect: {{violation: [{', '.join(saved.anomalies)}]}}` in a campaign declares that."
+        )
+    return _DESIGN_BY_ANOMALY.get(anomaly, "")
+
+
+def _examples(state: SearchState, finding: AnalyzedFinding) -> list[tuple[str, int]]:
+    """Return the runs that show a finding, each with the index of its proof. The worst damage with a cause comes first."""
+    saved = finding.saved
+    own = saved.folder, saved.proof
+    if finding.index is None or saved.isolation or saved.confirmed_crashes:  # only its own run has the isolated cause
+        return [own]
+    runs = {number for number, run in enumerate(state.runs) if finding.index in run.findings}
+    members = [
+        sighting
+        for sighting in state.sightings
+        if sighting.run in runs and replace(sighting.damage, finding=0) in saved.sightings
+        if sighting.damage.guarantee == saved.guarantee
+    ]
+    members.sort(
+        key=lambda member: (
+            rank_of(member.damage),
+            not member.damage.cause,
+            (member.folder, member.damage.finding) != own,
+        )
+    )
+    return list(dict.fromkeys([*((member.folder, member.damage.finding) for member in members), own]))
+
+
+def _with_proof(finding: AnalyzedFinding, run: RunDirectory, number: int) -> AnalyzedFinding:
+    saved, result = finding.saved, run.results
+    sentences = [found.sentence for found in result.findings]
+    if saved.is_final or (saved.isolation and saved.sentence in sentences):  # the search has not stored their index
+        number = sentences.index(saved.sentence)
+    operations = read_operations(run.events) if len(run.events) <= _MAX_EVENTS_FOR_CONTEXT else []
+    causes = read_causes(run, operations, numbers=[number])
+    (view,) = causes.findings
+    explanation = result.findings[number].explanation
+    is_loss = saved.guarantee == guarantees.WRITES_KEPT and not saved.is_final
+    if is_loss and explanation and explanation.cause_kind == NOT_RECEIVED:
+        view = replace(view, cause="")  # it explains only the first read that missed the write
+    finding = replace(finding, headline=headline_of_finding(view, causes).text)
+    if view.anomaly == CRASHED:
+        view = _show_crash(finding, view, run, result.findings[number].sentence)
+    finding.observed = [view.lines.headline, *view.lines.details]
+    finding.pattern = result.nemesis if causes.faults else ""
+    finding.damage = _describe_loss(result) if is_loss else ""
+    finding.steps = [_describe_start(saved, run), *_describe_faults(causes.faults, view.ended)]
+    messages = finding_messages(run, causes, read_log_lines(run.path, causes.faults))[number]
+    finding.proof = RunExcerpt(run.path.name, view, messages, read_flows(run))
+    return finding
+
+
+def _show_crash(finding: AnalyzedFinding, view: FindingView, run: RunDirectory, sentence: str) -> FindingView:
+    """Add the replica's error to a finding. Return the view without the log lines that the stack trace shows better."""
+    replica = sentence.partition(" ")[0]
+    error = quoted_error(sentence)
+    finding.headline = view.cause or f"{replica} crashed"
+    finding.error = shorten(error.removeprefix("Caused by: "), _MAX_ERROR_LENGTH)
+    finding.trace = stack_trace(run.logs.get(replica, ""), error)
+    if not finding.trace:
+        return view
+    exit_status = view.sentence.partition("; last output: ")[0].splitlines()[-1]
+    return replace(view, sentence=f"{exit_status}. Its log shows this:")
+
+
+def _describe_loss(result: RunResult) -> str:
+    lost = sum(lost_counts_by_key(result).values())
+    acknowledged = sum(counts.ok for name, counts in result.operations.by_function.items() if name not in READS)
+    if 0 < lost <= acknowledged:
+        return f"One run lost at least {lost:,} of its {counted(acknowledged, 'acknowledged write')}."
+    return f"In one run, {result.gone}." if result.gone else ""
+
+
+def _describe_start(saved: RealFinding, run: RunDirectory | None = None) -> str:
+    choice = saved.best.choice
+    replicas = run.results.replicas if run else choice.replicas
+    start = f"Start {counted(replicas, 'replica')}" if isinstance(replicas, int) else "Start the replicas"
+    functions = [f"`{name}`" for name in run.results.operations.by_function] if run and not saved.is_final else []
+    load = join_names(functions) or f"the requests of the workload `{choice.workload}`"
+    return f"{start}, and let concurrent clients send {load}."
+
+
+def _describe_faults(injections: Sequence[RecordedInjection], until_ns: int) -> Iterator[str]:
+    """Yield a step for each of the last faults before the end of a proof."""
+    faults = [fault for fault in injections if fault.begun_at <= until_ns and not fault.had_no_effect]
+    if not faults:
+        yield "No fault is needed: the proof ends before the first one."
+    if (earlier := len(faults) - _MAX_LISTED_FAULTS) > 0:
+        names = join_names(list(dict.fromkeys(f"`{fault.fault}`" for fault in faults[:earlier])))
+        yield f"Inject {counted(earlier, 'earlier fault')} ({names})."
+    yield from map(_describe_fault, faults[-_MAX_LISTED_FAULTS:])
+
+
+def _describe_fault(fault: RecordedInjection) -> str:
+    targets = fault.targets_with_roles
+    if action := _ACTION_BY_KIND.get(kind_of_injection(fault)):
+        action = action.format(targets)
+    else:
+        action = f"inject `{fault.fault}: {fault.description}`" + (f", aimed at {targets}" if targets else "")
+    position = f", {fault.held.position}" if fault.held else ""
+    end = f", which ends at {fault.healing_at / 1e9:.1f} s" if fault.healing_at is not None else ""
+    return f"At {fault.began / 1e9:.1f} s, {action}{position}. This is {fault.fault} #{fault.number}{end}."

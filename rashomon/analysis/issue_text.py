@@ -1,0 +1,71 @@
+"""Builds the `summary.md` of a search, which can be pasted into an issue tracker."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from rashomon.analysis.analysis import Analysis
+from rashomon.analysis.findings import AnalyzedFinding
+from rashomon.analysis.sentences import opening_paragraphs
+from rashomon.harness.report.consistency import ConsistencyTable, GuaranteeRow
+from rashomon.harness.report.job_summary import JobSummary, SectionPart, SummaryRow, SummarySection
+from rashomon.harness.text import capitalize
+
+
+def issue_text(analysis: Analysis, summary: JobSummary, commands: dict[int, str]) -> JobSummary:
+    """Return a summary with the analysis's opening and findings, and without secrets.
+
+    `commands` has the command that repeats each finding, by its index. Other sections of `summary` are kept.
+    """
+    hide = analysis.secrets.hide
+    sections = [
+        SummarySection(
+            f"{capitalize(finding.label)}: {finding.headline}",
+            [],
+            analysis.system_of(finding).tally.as_expected,
+            parts=list(_parts(analysis, finding, "" if finding.index is None else commands[finding.index])),
+        )
+        for finding in analysis.findings
+    ]
+    sections += [section for section in summary.sections if not section.case]
+    return replace(
+        summary,
+        title=hide(summary.title),
+        lead=[hide(str(paragraph)) for paragraph in opening_paragraphs(analysis)],
+        rows=[SummaryRow(list(map(hide, row.cells)), row.as_expected) for row in summary.rows],
+        consistency=[_hide_in_table(table, analysis) for table in summary.consistency],
+        notes=list(map(hide, summary.notes)),
+        sections=[
+            section._replace(
+                title=hide(section.title),
+                lines=list(map(hide, section.lines)),
+                parts=[SectionPart(label, hide(text), list(map(hide, code))) for label, text, code in section.parts],
+            )
+            for section in sections
+        ],
+    )
+
+
+def _hide_in_table(table: ConsistencyTable, analysis: Analysis) -> ConsistencyTable:
+    hide = analysis.secrets.hide
+    rows = (
+        GuaranteeRow(row.guarantee, tuple(replace(cell, reason=hide(cell.reason)) for cell in row.cells))
+        for row in table.rows
+    )
+    return ConsistencyTable(hide(table.system), tuple(rows))
+
+
+def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterator[SectionPart]:
+    setup = analysis.system_of(finding).setup
+    yield SectionPart("Version", f"`{setup.name}`, {setup.version.text or 'version unknown'}")
+    if setup.start_lines and not setup.is_builtin:
+        yield SectionPart("Set-up", "", "\n\n".join(filter(None, [setup.start_lines, setup.client_lines])).splitlines())
+    steps = [f"{number}. {step}" for number, step in enumerate(finding.steps, 1)]
+    yield SectionPart("Steps", " ".join(finding.crash_points), [step.replace("`", "") for step in steps])
+    yield SectionPart("Expected", finding.expected)
+    facts = finding.proof.view.facts if finding.proof else ()
+    yield SectionPart("Observed", finding.damage, [*finding.observed, *facts, *finding.trace.splitlines()])
+    yield SectionPart("Recurrence", finding.recurrence, [command] if command else [])
+    if finding.design:
+        yield SectionPart("By design?", finding.design)

@@ -1,0 +1,148 @@
+"""Writes the title and the opening paragraphs of an analysis."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from rashomon.analysis.analysis import Analysis, SystemAnalysis
+from rashomon.analysis.findings import AnalyzedFinding
+from rashomon.analysis.matrix import OPEN_STATES
+from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.report.consistency import ConsistencyTable
+from rashomon.harness.report.fault_kinds import CRASH, NO_FAULT, PAUSE, POWER_LOSS, RESTART, in_order
+from rashomon.harness.text import capitalize, counted, join_names
+
+_MAX_FINDINGS = 8
+_PLURAL_BY_KIND = {PAUSE: "pauses", CRASH: "crashes", POWER_LOSS: "power losses", RESTART: "restarts"}
+_PAST_TENSE = {"are": "were", "recover": "recovered", "hold": "held", "arrive": "arrived"}
+_SENTENCE_BY_DOUBT = {
+    "missing": "data was missing {}, but the run did not wait long enough to prove a loss.",
+    "silent": "a replica never served again {}.",
+}
+
+
+class Paragraph(NamedTuple):
+    text: str
+    finding: AnalyzedFinding | None = None
+    """The finding whose label precedes `text`."""
+
+    def __str__(self) -> str:
+        return f"{capitalize(self.finding.label)}{self.text}" if self.finding else self.text
+
+
+def title_of(analysis: Analysis) -> str:
+    titles = list(dict.fromkeys(system.setup.title for system in analysis.systems))
+    products = {title.partition("(")[0].strip() for title in titles}
+    if len(titles) > 1 and len(products) == 1:
+        return f"{products.pop()} with {len(titles)} settings"
+    return join_names(titles) or "A search without runs"
+
+
+def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
+    """Return what was tested and required, what broke, and what held."""
+
+    def name_of(system: SystemAnalysis) -> str:
+        return f"`{system.setup.name}`" if len(analysis.systems) > 1 else ""
+
+    paragraphs = [Paragraph(" ".join(_describe_search(analysis)))]
+    for finding in analysis.findings[:_MAX_FINDINGS]:
+        paragraphs.append(Paragraph(_describe_finding(finding, name_of(analysis.system_of(finding))), finding))
+    if (more := len(analysis.findings) - _MAX_FINDINGS) > 0:
+        paragraphs.append(Paragraph(f"{counted(more, 'milder finding follows', 'milder findings follow')} below."))
+    paragraphs += [Paragraph(" ".join(_describe_rest(system, name_of(system)))) for system in analysis.systems]
+    differences = [
+        f"whether {join_names(guarantees)} {circumstances(kinds)}"
+        for kinds, guarantees in _by_kinds(analysis.matrix.differences).items()
+    ]
+    if differences:
+        paragraphs.append(Paragraph(f"The results differ in {'; and in '.join(differences)}."))
+    return [paragraph for paragraph in paragraphs if paragraph.text]
+
+
+def circumstances(kinds: Sequence[str]) -> str:
+    """Return a phrase such as `without faults and under network faults and crashes`."""
+    faults = [_in_plural(kind) for kind in kinds if kind != NO_FAULT]
+    phrases = ["without faults"] if NO_FAULT in kinds else []
+    phrases += [f"under {join_names(faults)}"] if faults else []
+    return (", and " if len(faults) > 1 else " and ").join(phrases)
+
+
+def _in_plural(kind: str) -> str:
+    return _PLURAL_BY_KIND.get(kind, f"{kind} faults")
+
+
+def _describe_finding(finding: AnalyzedFinding, system: str) -> str:
+    """Return the text that follows the label of a finding."""
+    where = " ".join(filter(None, [system and f"in {system}", circumstances(finding.kinds)]))
+    error = "The error was `{}`.".format(finding.error.replace("`", "'")) if finding.error else ""
+    sentences = [f"{where and ', '}{where}.", f"{finding.headline}.", *finding.crash_points, error, finding.damage]
+    return " ".join(filter(None, sentences))
+
+
+def _describe_search(analysis: Analysis) -> Iterator[str]:
+    state = analysis.state
+    names_by_version: dict[str, list[str]] = {}
+    for system in analysis.systems:
+        names_by_version.setdefault(system.setup.version.brief, []).append(f"`{system.setup.name}`")
+    products = [
+        f"{join_names(names)} ({version})" if version else join_names(names)
+        for version, names in names_by_version.items()
+    ]
+    effort = f"{counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} minutes"
+    yield f"Rashomon tested {join_names(products) or 'nothing'} with concurrent clients, in {effort}."
+    if kinds := [row.kind for row in analysis.matrix.rows if row.kind != NO_FAULT and not row.is_untested]:
+        yield f"It injected {join_names(list(map(_in_plural, kinds)))}."
+    tables = analysis.matrix.tables
+    required = [
+        row.guarantee for table in tables for row in table.rows if all(cell.state != "measured" for cell in row.cells)
+    ]
+    if required:
+        yield f"It required that {join_names(list(dict.fromkeys(required)))}."
+    if analysis.findings:
+        yield f"There {'is' if len(analysis.findings) == 1 else 'are'} {counted(len(analysis.findings), 'finding')}."
+
+
+def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
+    """Yield the sentences about what held, and about what is open."""
+    tally = system.tally
+    within = f" in {name}" if name else ""
+    if not system.findings and tally.verdict == "valid":
+        yield f"No violation was found{within}."
+    elif not system.findings:
+        yield f"The verdict{within} is {tally.verdict}: {first_line(tally.reason).rstrip('.')}."
+    if system.table is None:
+        return
+    cells = [cell for row in system.table.rows for cell in row.cells]
+    tested = {cell.faults for cell in cells if cell.state != "not tested"}
+    opening = f"in {name}, " if name and system.findings else ""
+    for kinds, guarantees in _by_kinds(_kinds_by_guarantee(system.table, "held")).items():
+        faults = [kind for kind in kinds if kind != NO_FAULT]
+        is_complete = len(faults) > 1 and set(kinds) == tested
+        where = "under every kind of fault that was tested" if is_complete else circumstances(faults or kinds)
+        yield capitalize(f"{opening}{join_names(list(map(_in_past_tense, guarantees)))} {where}.")
+        opening = ""
+    for state, sentence in _SENTENCE_BY_DOUBT.items():
+        if affected := in_order(kind for own in _kinds_by_guarantee(system.table, state).values() for kind in own):
+            yield capitalize(opening + sentence.format(circumstances(affected)))
+            opening = ""
+    if open_cells := sum(cell.state in OPEN_STATES for cell in cells):
+        combinations = f"{len(cells)} combinations of a guarantee and a kind of fault"
+        yield capitalize(f"{opening}the search has no result for {open_cells} of the {combinations}.")
+
+
+def _in_past_tense(guarantee: str) -> str:
+    return " ".join(_PAST_TENSE.get(word, word) for word in guarantee.split())
+
+
+def _kinds_by_guarantee(table: ConsistencyTable, state: str) -> dict[str, list[str]]:
+    kinds = {row.guarantee: [cell.faults for cell in row.cells if cell.state == state] for row in table.rows}
+    return {guarantee: matching for guarantee, matching in kinds.items() if matching}
+
+
+def _by_kinds(kinds_by_guarantee: Mapping[str, Sequence[str]]) -> dict[tuple[str, ...], list[str]]:
+    """Group the guarantees that have the same kinds of fault."""
+    guarantees_by_kinds: dict[tuple[str, ...], list[str]] = {}
+    for guarantee, kinds in kinds_by_guarantee.items():
+        guarantees_by_kinds.setdefault(tuple(kinds), []).append(guarantee)
+    return guarantees_by_kinds

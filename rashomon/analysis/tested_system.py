@@ -1,0 +1,181 @@
+"""Describes how a system was set up and tested."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import yaml
+
+from rashomon.analysis.named_files import NamedFile, read_named_files
+from rashomon.analysis.secrets import HIDDEN, Secrets, is_secret_name
+from rashomon.analysis.version import ProductVersion, version_of
+from rashomon.harness.campaign.consistency import suggest_eventual_consistency
+from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
+from rashomon.harness.text import join_names
+
+_SCRIPT_KEYS = ("setup", "prepare", "run", "kinds", "assemble", "compose", "replicas", "addresses")
+_REQUEST_KEYS = ("session", "run", "request", "body")
+_WITHOUT_SECRETS = ("description", "record_name", "acknowledged", "refused", "missing", "save")
+"""The keys whose values are prose, responses or names. Their words must not be hidden elsewhere."""
+_COMMENT_LINE = re.compile(r"^[ \t]*#(?!!).*\n?", re.MULTILINE)
+
+
+@dataclass
+class TestedSystem:
+    """The set-up of one system of a search. Only `name` is known if the page is built from the saved search alone."""
+
+    __test__ = False  # for pytest
+
+    name: str
+    """The name with the options that the campaign sets."""
+    version: ProductVersion = field(default_factory=ProductVersion)
+    is_builtin: bool = False
+    file_name: str = ""
+    description: str = ""
+    """The description as YAML, without comments."""
+    start_lines: str = ""
+    client_lines: str = ""
+    files: Sequence[NamedFile] = ()
+    untried_patterns: Sequence[str] = ()
+    patterns_by_skip_reason: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    limits: Sequence[str] = ()
+    """Sentences about the limits of the method that follow from the set-up."""
+    design_by_finding: Mapping[int, str] = field(default_factory=dict)
+    """For the findings that a line of the description would allow, the sentence that names the line."""
+
+    @property
+    def title(self) -> str:
+        """The product's name and its version number, followed by the options."""
+        product, has_options, options = self.name.partition("(")
+        return " ".join(filter(None, [product, self.version.number, has_options + options]))
+
+
+def describe_systems(search: Search) -> tuple[list[TestedSystem], Secrets]:
+    """Return the set-up of each system, and the secrets in all of them. This runs their `version` commands."""
+    secrets = Secrets(subject.short_name for subject in search.subjects)
+    # A variable can be set before the line that shows it to be a secret, so everything is read twice.
+    for _ in range(2):
+        files = [_learn_secrets(search, number, secrets) for number in range(len(search.plans))]
+    return [_describe(search, number, files[number], secrets) for number in range(len(search.plans))], secrets
+
+
+def _learn_secrets(search: Search, number: int, secrets: Secrets) -> list[NamedFile]:
+    subject = search.subjects[number]
+    secrets.learn_data(subject.entry)
+    path, system = subject.description_file, subject.system
+    if path is None or _is_builtin(search.plans[number]) or not isinstance(system, ExternalSystem):
+        return []
+    data = _without(yaml.safe_load(path.read_text("utf-8")), _WITHOUT_SECRETS)
+    secrets.learn_data(data)
+    data.pop("data_paths", None)
+    loaded = search.state.loaded_files.get(number)
+    read = [name for name in loaded.digests if name.startswith("./") and name != f"./{path.name}"] if loaded else []
+    text = _as_yaml([data, subject.system_options])
+    return read_named_files(text, path.parent, system.description.env_file, read, secrets)
+
+
+def _is_builtin(plan: Plan) -> bool:
+    path = plan.subject.description_file
+    return path is not None and path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
+
+
+def _describe(search: Search, number: int, files: Sequence[NamedFile], secrets: Secrets) -> TestedSystem:
+    plan = search.plans[number]
+    subject = plan.subject
+    skipped: dict[str, list[str]] = {}
+    for pattern, reason in plan.reason_by_skipped_pattern.items():
+        skipped.setdefault(reason, []).append(plan.describe(pattern))
+    untried = [plan.describe(pattern) for owner, pattern in search.patterns.untried_patterns() if owner == number]
+    tested = TestedSystem(subject.name, is_builtin=_is_builtin(plan), files=files, untried_patterns=untried)
+    tested.patterns_by_skip_reason = skipped
+    tested.limits = list(_limits(plan))
+    tested.design_by_finding = {
+        index: sentence
+        for index, finding in search.state.distinct_findings().items()
+        if finding.subject == number and finding.guarantee == READS_CURRENT
+        if (sentence := suggest_eventual_consistency(subject.case(finding.best.choice), finding.anomalies))
+    }
+    spec = subject.cases[0].system
+    system = make_system(spec.name, spec.options)
+    if (path := subject.description_file) and isinstance(system, ExternalSystem):
+        data = without_secrets(yaml.safe_load(path.read_text("utf-8")), secrets)
+        tested.version = version_of(system)
+        tested.file_name = path.name
+        tested.description = _as_yaml(data)
+        tested.start_lines = _start_lines(data)
+        tested.client_lines = "\n".join(_client_lines(data))
+    return tested
+
+
+def _limits(plan: Plan) -> Iterator[str]:
+    subject = plan.subject
+    if subject.system.is_attached:
+        yield "The cluster was already running, so faults affected only the links between clients and replicas."
+    else:
+        yield "The replicas of each run shared one machine, so they had one disk and almost no network delay."
+    lowered = [
+        f"`{name}: {value}`" for name, value in subject.search_options.items() if name not in subject.system_options
+    ]
+    if lowered:
+        yield f"To reach rare code sooner, the search changed the defaults to {join_names(lowered)}."
+
+
+def without_secrets(data: Any, secrets: Secrets, name: str = "") -> Any:
+    """Return parsed YAML without the secrets in its strings, and without the comments in its scripts."""
+    if isinstance(data, dict):
+        inherits = name in _WITHOUT_SECRETS
+        return {key: without_secrets(value, secrets, name if inherits else str(key)) for key, value in data.items()}
+    if isinstance(data, list):
+        return [without_secrets(item, secrets, name) for item in data]
+    if is_secret_name(name) and type(data) in (str, int) and not re.search(r"\$\{?[A-Z]|\{\w+\}", str(data)):
+        return HIDDEN
+    if not isinstance(data, str):
+        return data
+    return secrets.hide(data) if name in _WITHOUT_SECRETS else secrets.hide_in_script(_COMMENT_LINE.sub("", data))
+
+
+def _without(data: Any, keys: Sequence[str]) -> Any:
+    if isinstance(data, dict):
+        return {key: _without(value, keys) for key, value in data.items() if key not in keys}
+    return [_without(item, keys) for item in data] if isinstance(data, list) else data
+
+
+def _start_lines(data: Mapping[str, Any]) -> str:
+    if lines := data.get("start"):
+        return "\n".join(line["run"] if isinstance(line, dict) else line for line in lines)
+    return _as_yaml({key: data[key] for key in _SCRIPT_KEYS if key in data})
+
+
+def _client_lines(data: Mapping[str, Any]) -> Iterator[str]:
+    for name, operation in (data.get("http") or data.get("command") or {}).get("operations", {}).items():
+        parts = [operation[key] for key in _REQUEST_KEYS if key in operation] if isinstance(operation, dict) else []
+        words = [part if isinstance(part, str) else _as_yaml(part) for part in parts or [operation]]
+        yield f"{name + ':':8} {'  '.join(words)}".replace("$$", "$")
+
+
+class _Dumper(yaml.SafeDumper):
+    """Writes scripts as blocks, and repeats shared values instead of naming them."""
+
+    def ignore_aliases(self, data: Any) -> bool:
+        return True
+
+    def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
+        return super().represent_scalar(tag, value, "|" if "\n" in value else style)
+
+
+def _as_yaml(data: Any) -> str:
+    text = yaml.dump(data, Dumper=_Dumper, sort_keys=False, default_flow_style=None, allow_unicode=True, width=10_000)
+    return text.removesuffix("...\n").strip()
+
+
+def campaign_text(text: str, system: TestedSystem, secrets: Secrets) -> str:
+    """Return a finding's campaign without secrets, for a directory that also has the description."""
+    text = _as_yaml(without_secrets(yaml.safe_load(text), secrets))
+    return re.sub(rf"[^\s{{'\"]*/(?={re.escape(system.file_name)})", "", text) if system.file_name else text

@@ -1,0 +1,42 @@
+"""Writes the analysis of a search in real systems."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from rashomon.cli.output.ci import warn
+from rashomon.cli.output.real_findings import repeat_command
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.files import write_atomically
+from rashomon.harness.report.job_summary import JobSummary
+
+
+class WrittenAnalysis(NamedTuple):
+    page: Path | None
+    """None if the page could not be written."""
+    markdown: JobSummary
+
+
+def write_analysis(
+    search: Search, directory: Path, campaign: Path, summary: JobSummary, remarks: Sequence[str], untried: Sequence[str]
+) -> WrittenAnalysis:
+    """Write `report.html`, and return it with the content of `summary.md`. A failure causes only a warning."""
+    # These imports are slow, and only the end of a search needs them.
+    from rashomon.analysis.analysis import analyze_search
+    from rashomon.analysis.issue_text import issue_text
+    from rashomon.analysis.page import ANALYSIS_FILE, analysis_page
+
+    path = directory / ANALYSIS_FILE
+    try:
+        analysis = analyze_search(search, directory, remarks, untried)
+        commands = {index: repeat_command(search, index, directory, campaign) for index in search.state.worst_first()}
+        summary = issue_text(analysis, summary, commands)
+        return WrittenAnalysis(write_atomically(path, analysis_page(analysis)), summary)
+    except Exception as error:  # the search's verdict must not depend on its page
+        with suppress(OSError):
+            path.unlink()  # an earlier invocation's page would be mistaken for the current one
+        warn(f"cannot write {path} ({type(error).__name__}: {error})")
+        return WrittenAnalysis(None, summary)

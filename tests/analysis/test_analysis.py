@@ -1,0 +1,137 @@
+"""The page and the Markdown summary of a search."""
+
+import html
+import re
+import shutil
+
+import pytest
+import yaml
+from markdown_it import MarkdownIt
+
+from rashomon.analysis import page as page_module
+from rashomon.analysis.issue_text import issue_text
+from rashomon.analysis.page import analysis_page
+from rashomon.analysis.sentences import opening_paragraphs
+from rashomon.analysis.stack_trace import stack_trace
+from rashomon.cli.output.analysis_files import write_analysis
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.report.job_summary import JobSummary
+from rashomon.home.app import make_home_app
+from tests.support.search_runs import capable_machine  # noqa: F401
+from tests.support.staged_search import MARKUP, SECRETS, StagedSearch
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def staged(tmp_path):
+    return StagedSearch(tmp_path)
+
+
+def text_of(page):
+    return " ".join(html.unescape(re.sub(r"<style>.*?</style>|<[^>]*>", "", page, flags=re.DOTALL)).split())
+
+
+def test_the_page_names_the_product_its_findings_and_its_set_up(staged):
+    staged.add_stale_read()
+    staged.add_crash()
+    text = text_of(analysis_page(staged.analyze()))
+    assert "Rashomon tested store (Store 1.2.3)" in text
+    assert text.index("Finding 2, under crashes. n1 crashed. The error was ValueError") < text.index("Finding 1, under")
+    assert 'File "store.py", line 9, in load' in text
+    assert "--admin-password ***" in text and "PUT /{key}" in text
+    assert "fsync never" in text and "Ann" not in text
+    assert "Not shown (it may contain a credential): store.conf." in text
+    assert not [secret for secret in SECRETS if secret in text]
+
+
+def test_a_finding_is_shown_from_the_run_that_has_its_cause(staged):
+    staged.add_stale_read()
+    staged.search.state.findings[0].best.tried = 1
+    explained = staged.add_stale_read(cause="n2 answered from its own copy")
+    analysis = staged.analyze()
+    (finding,) = analysis.findings
+    assert finding.headline.endswith(": n2 answered from its own copy")
+    assert f'href="../{explained.name}/report.html#proof-0"' in analysis_page(analysis)
+
+
+def test_the_campaign_on_the_page_runs_next_to_the_description(staged, tmp_path):
+    staged.add_crash()
+    (finding,) = staged.analyze().findings
+    assert yaml.safe_load(finding.campaign)["systems"] == "store.yaml"
+    (tmp_path / "finding-1.yaml").write_text(finding.campaign)
+    assert load_campaign(tmp_path / "finding-1.yaml")
+
+
+@pytest.mark.parametrize("harm", [shutil.rmtree, lambda run: (run / "results.json").write_text("{")])
+def test_a_finding_outlives_its_run(staged, harm):
+    harm(staged.add_crash())
+    text = text_of(analysis_page(staged.analyze()))
+    assert "n1 crashed: exit code 1" in text and "The files of the run were not available" in text
+    assert not [secret for secret in SECRETS if secret in text]
+
+
+def test_a_search_without_runs_claims_nothing(staged):
+    assert "The verdict is unknown" in text_of(analysis_page(staged.analyze()))
+
+
+def test_two_settings_are_compared(tmp_path):
+    staged = StagedSearch(tmp_path, {"fast": True}, {"fast": False})
+    staged.add_stale_read(subject=0)
+    staged.add_valid_run(subject=1)
+    analysis = staged.analyze()
+    assert str(opening_paragraphs(analysis)[-1]) == "The results differ in whether reads are current under crashes."
+    page = analysis_page(analysis)
+    assert (
+        len(re.findall(r'<td data-name="reads are current" class="differs">', page)) == 4
+    )  # with and without evidence
+    assert all(system.availability.kinds == ["crash"] for system in analysis.systems)
+
+
+def test_proofs_are_left_out_of_a_page_that_is_too_large(staged, monkeypatch):
+    staged.add_stale_read()
+    analysis = staged.analyze()
+    monkeypatch.setattr(page_module, "MAX_BYTES", len(analysis_page(analysis)))
+    assert "left out to keep this file small" in analysis_page(analysis)
+
+
+def test_the_markdown_has_what_an_issue_needs(staged):
+    staged.add_crash()
+    summary = JobSummary("title", notes=[" ".join(SECRETS)])
+    markdown = issue_text(staged.analyze(), summary, {0: "rashomon run finding-1.yaml"}).as_markdown("done")
+    assert re.findall(r"\*\*([\w-]+):\*\*", markdown) == [
+        "Version",
+        "Set-up",
+        "Steps",
+        "Expected",
+        "Observed",
+        "Recurrence",
+    ]
+    assert "&#" not in markdown and not [secret for secret in SECRETS if secret in markdown]
+    rendered = MarkdownIt("commonmark").render(markdown)
+    assert "<img" not in rendered and MARKUP in html.unescape(rendered)
+
+
+def test_a_page_that_cannot_be_written_costs_only_a_warning(staged, monkeypatch, capsys):
+    (staged.directory / "report.html").write_text("outdated")
+    monkeypatch.setattr(page_module, "analysis_page", lambda analysis: 1 / 0)
+    written = write_analysis(staged.search, staged.directory, staged.directory, JobSummary("title"), [], [])
+    assert written.page is None and written.markdown.title == "title"
+    assert "cannot write" in capsys.readouterr().err and not (staged.directory / "report.html").exists()
+
+
+def test_serve_shows_the_stored_page_while_it_is_current(staged):
+    def served():
+        with make_home_app(staged.results, None).test_client().get(f"/store/{staged.directory.name}/") as response:
+            return text_of(response.text)
+
+    staged.add_crash()
+    write_analysis(staged.search, staged.directory, staged.directory, JobSummary("title"), [], [])
+    assert "Store 1.2.3" in served() and "do not send it" not in served()
+    staged.add_stale_read()
+    assert "Finding 2" in served() and "do not send it" in served()
+
+
+def test_a_trace_that_follows_its_error_begins_with_the_outer_exception():
+    trace = "RuntimeException: cannot run\n\tat A.run(A.java:1)\nCaused by: EOFException\n\tat B.read(B.java:2)"
+    assert stack_trace(f"INFO starting\n{trace}", "Caused by: EOFException") == trace

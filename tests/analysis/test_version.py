@@ -1,0 +1,51 @@
+"""The version of a system in an analysis."""
+
+import hashlib
+import os
+
+import pytest
+
+from rashomon.analysis.version import ProductVersion, propose_version_command, version_of
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.harness.systems.external_loader import load_external_system
+
+CHECKSUM = f"store.py with SHA-256 {hashlib.sha256(b'pass').hexdigest()[:12]}"
+
+
+@pytest.mark.parametrize(
+    ("line", "version"),
+    [
+        ("version: echo hello; echo Store v$release on 10.0.0.1", ProductVersion("Store v1.2.3 on 10.0.0.1", "1.2.3")),
+        ("", ProductVersion(CHECKSUM)),
+        ("version: echo 1.0; false", ProductVersion(f"{CHECKSUM}; the `version` command failed")),
+    ],
+)
+def test_the_version_comes_from_the_command_or_the_program(tmp_path, line, version):
+    (tmp_path / "store.py").write_text("pass")
+    client = 'http: {port: 1, operations: {read: {request: "GET /{key}", result: ""}}}'
+    (tmp_path / "a.yaml").write_text(f"run: exec $PYTHON $HERE/store.py\noptions: {{release: 1.2.3}}\n{client}\n{line}")
+    assert version_of(make_system(str(tmp_path / "a.yaml"))) == version
+
+
+@pytest.mark.parametrize(
+    ("script", "command"),
+    [
+        ("A=1 exec server --port 1", "server --version"),
+        ("silent", ""),
+        ("./server", ""),
+        ("python3 server.py", ""),
+    ],
+)
+def test_a_command_is_proposed_for_an_installed_server_that_prints_its_version(tmp_path, monkeypatch, script, command):
+    for name, output in ("server", "Server 2.1"), ("silent", "usage"):
+        (tmp_path / name).write_text(f"#!/bin/sh\necho {output}")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.chdir(tmp_path)
+    assert propose_version_command(script) == command
+
+
+@pytest.mark.parametrize("path", sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")), ids=lambda path: path.stem)
+def test_a_built_in_system_has_a_version_command(path):
+    assert load_external_system(str(path)).description.version
