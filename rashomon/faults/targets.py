@@ -38,7 +38,7 @@ TARGETS = {
     "groups, a majority of each group",
     "all": "every replica",
     "leader": "the replica that reports being the leader; if several do, the replica with the highest term, with "
-    "ties broken at random",
+    "ties broken at random. Without a `leader_role`, the only replica that acknowledges writes, or else any replica",
     "primary": "the same as `leader`; the system's own name for that role, such as `head`, also works",
     "follower": "one random replica that reports a role other than leader",
 }
@@ -55,6 +55,8 @@ _OPTIONS_WITH_TARGETS = ("target", "from", "to", "sides")
 
 Status = dict[str, Any]
 
+LEADER = "leader"
+FOLLOWER = "follower"
 AUXILIARY = "auxiliary"
 """The key that marks the status of a replica that serves no clients. Such a replica is neither leader nor follower."""
 
@@ -164,7 +166,9 @@ def target_problem(target: str, run: RunContext) -> str | None:
         )
     if word == "follower" and len(members) < 2:
         return "target 'follower': a single replica has no followers: use 'one', or 2 replicas or more"
-    if word not in (*_KEYWORDS_WITHOUT_ROLE, *roles) and run.leader_role is None:
+    observes_roles = run.is_described and not run.cluster_kind.is_simulated and not run.is_running
+    has_roles = run.leader_role is not None or (observes_roles and target not in services.reserved)
+    if word not in (*_KEYWORDS_WITHOUT_ROLE, *roles) and not has_roles:
         advice = (
             f"`{SERVICE_PREFIX}{target}` for the service"
             if target in services.reserved
@@ -303,8 +307,12 @@ def _has_role(role: str | None, word: str, cluster: Cluster) -> bool:
     no role.
     """
     if word == "follower":
-        return role not in (None, cluster.leader_role)
-    return role is not None and role == (cluster.leader_role if word in ("leader", "primary") else word)
+        return role not in (None, _leader_role(cluster))
+    return role is not None and role == (_leader_role(cluster) if word in ("leader", "primary") else word)
+
+
+def _leader_role(cluster: Cluster) -> str:
+    return cluster.leader_role or LEADER
 
 
 def reported_members(cluster: Cluster) -> tuple[str, ...] | None:
@@ -336,11 +344,17 @@ def with_roles(cluster: Cluster, replicas: Sequence[str]) -> ChosenTargets:
 
 
 def _statuses(cluster: Cluster, replicas: Sequence[str]) -> dict[str, Status]:
-    """Return the status of each replica that is up and responds."""
+    """Return the status of each replica that is up and responds, or whose role the clients have observed."""
+    observed: Mapping[str, Status] = getattr(cluster, "observed_statuses", dict)()
 
     def status(replica: str) -> Status | None:
         # Skip paused replicas, because waiting for their response would delay the fault by a second.
-        return cluster.status(replica) if cluster.state(replica) == "up" else None
+        if cluster.state(replica) != "up":
+            return None
+        if replica in observed and cluster.leader_role is None:
+            return observed[replica]
+        reported = cluster.status(replica)
+        return {**(reported or {}), AUXILIARY: True} if AUXILIARY in observed.get(replica, ()) else reported
 
     responses = zip(replicas, in_parallel(status, replicas), strict=True)
     return {replica: response for replica, response in responses if response is not None}
@@ -362,9 +376,11 @@ def _choose_by_role(
     if avoided:
         order.sort(key=lambda replica: replica not in statuses and cluster.state(replica) in avoided)
     order.sort(key=lambda replica: replica in taken)
-    others = [replica for replica in order if roles.get(replica) != cluster.leader_role]
+    others = [replica for replica in order if roles.get(replica) != _leader_role(cluster)]
     candidates = [replica for replica in order if _has_role(roles.get(replica), target, cluster)]
-    if not candidates and target == "follower" and others:
+    if not roles and cluster.leader_role is None:
+        chosen, note = order[0], "no single replica acknowledged the writes, so any replica"
+    elif not candidates and target == "follower" and others:
         chosen, note = others[0], "no follower responded, so a replica that does not claim to be the leader was chosen"
     elif not candidates:
         reason = f"no {target} found" if roles else "no replica reported its role"

@@ -173,6 +173,10 @@ class RunGuarantees:
 
     obstacles: dict[str, dict[str, str]] = field(default_factory=dict)
     """For each guarantee and other kind of fault, the name of the rule that keeps it out of `passed`."""
+    leaders: list[str] = field(default_factory=list)
+    """What faults have to hit: `leader`, or each replica that may be the leader. Empty if nothing is required."""
+    hits: dict[str, list[str]] = field(default_factory=dict)
+    """For each kind of fault, which of `leaders` it has cut off, paused or killed."""
 
     def passed_kinds(self, guarantee: str) -> set[str]:
         """Return the kinds of fault under which the run is a conclusive repeat of a finding that it did not show."""

@@ -56,6 +56,7 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
             "patient_final_reads": case.scenario is None,  # a scenario lists all of its reads itself
             "verifies_recovery": case.scenario is None,
             "recognizes_refusals": case.requests_may_be_wrong,
+            "routes_clients": _may_route_clients(case, system),
             "avoids_stopped_replicas": True,
             "distinctive_values": not case.cluster_kind.controls_messages,
             "faults_follow_data": system.sends_data_in_responses,
@@ -63,6 +64,13 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
             "probe_resends": case.clients.resend or not (system.redirects_to_leader and case.clients.mode == "pinned"),
         }
     )
+
+
+def _may_route_clients(case: RunSpec, system: System) -> bool:
+    """Return whether clients may leave their replica. Weaker models than linearizability may depend on sessions."""
+    has_free_clients = "mode" not in case.clients.model_fields_set and not case.require and case.scenario is None
+    is_real = system.client_interface is not None and not case.cluster_kind.is_simulated
+    return has_free_clients and is_real and "linearizable" in WORKLOADS[case.workload.name].checkers
 
 
 def _complete_stream(stream: FaultStream) -> FaultStream:

@@ -102,6 +102,8 @@ class RealCluster:
         """Starts and restarts the containers of a Compose project. None for any other cluster."""
         self.is_kept = False
         """Whether the cluster outlasts its `with` block, so that a further run finds it as it was. See `release`."""
+        self.observed_statuses: Callable[[], Mapping[str, dict[str, Any]]] = dict
+        """Returns the roles that the clients of the current run have observed."""
         self._is_connected = False
 
     # Life cycle
@@ -419,9 +421,7 @@ class RealCluster:
         return self.host.save_logs(directory)
 
     def log_sizes(self) -> dict[str, int]:
-        """Return the current size in bytes of each replica's log. Replicas whose log size cannot be read quickly are
-        omitted.
-        """
+        """Return the current size in bytes of each replica's log, unless that size cannot be read quickly."""
         return self.host.log_sizes()
 
     def directory_on_full_disk(self) -> Path | None:

@@ -87,13 +87,18 @@ class LoggingCluster(Protocol):
 class Leaders:
     """Tracks which replicas reported the leader role when they were last polled. `monitor_replicas` keeps it up to date."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        """Poll all replicas immediately, so that the leader is known before any client starts."""
+    def __init__(self, cluster: Cluster, observed: Callable[[], list[str]] = list) -> None:
+        """Poll all replicas immediately, so that the leader is known before any client starts. If the system has no leader
+        role, `observed` returns the leaders.
+        """
+        self._observed = observed
         self._role = cluster.leader_role
         self._roles = dict(zip(cluster.replicas, in_parallel(partial(role_of, cluster), cluster.replicas), strict=True))
 
     def __call__(self) -> list[str]:
-        return [replica for replica, role in self._roles.items() if role == self._role is not None]
+        if self._role is None:
+            return self._observed()
+        return [replica for replica, role in self._roles.items() if role == self._role]
 
     def possible_hidden_leader(self) -> str | None:
         """If no leader is known, return a replica that did not report its role and so might be the leader.

@@ -16,8 +16,9 @@ from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.spec.run import RunSpec, ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, ReplicaSelector, Task, Wait
+from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
 from rashomon.harness.workloads.pacing import client_of
+from rashomon.harness.workloads.replica_selectors import ReplicaSelector
 from rashomon.node.machine import Operation
 
 NumberedOperations = Sequence[tuple[int, ScenarioOperation]]

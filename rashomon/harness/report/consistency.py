@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any, Literal, NamedTuple
 
+from rashomon.faults.targets import LEADER
 from rashomon.harness.checkers.guarantees import (
     DELIVERED_ONCE,
     INVARIANTS_HOLD,
@@ -23,7 +24,7 @@ from rashomon.harness.checkers.guarantees import (
     severity_rank,
 )
 from rashomon.harness.report.fault_kinds import NO_FAULT, in_order
-from rashomon.harness.report.held_rules import RULE_BY_NAME, RULES
+from rashomon.harness.report.held_rules import LEADER_HIT, RULE_BY_NAME, RULES, LeaderHits
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.text import counted, join_names
 
@@ -126,6 +127,7 @@ class TableBuilder:
     _held_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
     _doubts: set[str] = field(default_factory=set)
     _doubted_run_by_cell: dict[tuple[str, str], str] = field(default_factory=dict)
+    _leader_hits: LeaderHits = field(default_factory=LeaderHits)
     _injected_kinds: set[str] = field(default_factory=set)
     _run_by_sighting: dict[_Sighting, str] = field(default_factory=dict)
 
@@ -140,6 +142,7 @@ class TableBuilder:
         """Add everything about a run except its confirmed damage."""
         self._guarantees.update(guarantees.names)
         self._doubts.update(guarantees.doubts)
+        self._leader_hits.add(guarantees)
         tests: list[GuaranteeTest | MissedTest] = [*guarantees.tests, *guarantees.missed]
         for test in tests:
             cell = (test.guarantee, test.faults)
@@ -221,6 +224,9 @@ class TableBuilder:
         for rule in RULES:
             if rule.name in self._doubts and rule.applies_to(test.guarantee, kind):
                 return _open_cell(kind, "unknown", rule.explain(), run)
+        if missing := self._leader_hits.missing(test.guarantee, kind):
+            targets = "the leader" if missing == [LEADER] else ", ".join(missing)
+            return _open_cell(kind, "not tested", LEADER_HIT.explain(f"no conclusive run has hit {targets}"))
         others = self._held_runs_by_cell[test.guarantee, kind] - 1
         more = f"; {counted(others, 'more run')}" if others > 0 else ""
         return Cell(kind, "held", (CellEntry("held", run),), rests_on=f"{test.detail or _EARLIER_RULES}{more}")

@@ -239,6 +239,15 @@ ALL_DELIVERED = HeldRule(
     problem="Elements are missing that dequeues with an unknown outcome may have taken",
     advice="Let a search run longer, or set the option `dequeue: 0` of `queue`, so that only the drain dequeues",
 )
+LEADER_HIT = HeldRule(
+    name="leader hit",
+    kinds=(NETWORK, PAUSE, CRASH),
+    scope="schedule",
+    requirement="On real replicas of an external system, some conclusive run cut the leader off from a majority, paused "
+    "it, or killed it. If the leader is unknown, that applies to each replica that takes writes.",
+    problem="The leader may have been spared",
+    advice="Let a search run longer, or add a `partition` with `shape: isolate`, a `pause` or a `kill` with that `target`",
+)
 
 RULES = (
     EFFECTIVE_FAULT,
@@ -265,9 +274,31 @@ RULES = (
     NOT_HIDDEN,
     NO_DOUBTFUL_RETURN,
     ALL_DELIVERED,
+    LEADER_HIT,
 )
 """All rules in the order of their evaluation. Of several runs, a cell describes the one that has come furthest."""
 RULE_BY_NAME = {rule.name: rule for rule in RULES}
+
+
+class LeaderHits:
+    """Evaluates `LEADER_HIT`, for which several runs of a system may supply the evidence."""
+
+    def __init__(self) -> None:
+        self._alternatives: set[frozenset[str]] = set()
+        self._hits_by_cell: dict[tuple[str, str], set[str]] = {}
+
+    def add(self, run: RunGuarantees) -> None:
+        if run.leaders:
+            self._alternatives.add(frozenset(run.leaders))
+        for guarantee in run.names:
+            for kind in run.passed_kinds(guarantee):
+                self._hits_by_cell.setdefault((guarantee, kind), set()).update(run.hits.get(kind, ()))
+
+    def missing(self, guarantee: str, kind: str) -> list[str]:
+        """Return the targets that a cell still needs."""
+        hits = self._hits_by_cell.get((guarantee, kind), set())
+        alternatives = self._alternatives if LEADER_HIT.applies_to(guarantee, kind) else ()
+        return min(sorted(sorted(leaders - hits) for leaders in alternatives), key=len, default=[])
 
 
 def explain_shortfall(guarantees: RunGuarantees, guarantee: str, kind: str) -> str:

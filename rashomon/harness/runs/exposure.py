@@ -11,7 +11,9 @@ from collections.abc import Sequence
 from functools import cached_property
 
 from rashomon.faults.cluster import CLIENT
+from rashomon.faults.targets import LEADER
 from rashomon.harness.checkers.guarantees import DELETES_KEPT, REPLICAS_RECOVER, WRITES_KEPT
+from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report import held_rules as rules
@@ -96,6 +98,25 @@ class Exposure:
             rules.HEALED: fault.healing not in ("failed", "ineffective"),
         }
         return {rule: "" for rule in is_met if not is_met[rule]} | self._unmet_power_rules
+
+    @cached_property
+    def leaders(self) -> list[str]:
+        """See `RunGuarantees.leaders`."""
+        possible = possible_leaders(self._activity.harness_events)
+        return [LEADER] if len(possible) == 1 or (possible and self._system.leader_role) else possible
+
+    def hits(self) -> dict[str, list[str]]:
+        """See `RunGuarantees.hits`."""
+        members = self._spec.initial_members
+        hits_by_kind: dict[str, set[str]] = {}
+        for fault in filter(_separates_servers, self._verified):
+            hit = {
+                target for target in fault.targets if not fault.links or _lacks_majority(target, members, fault.links)
+            }
+            if hit.issuperset(members) or (self._system.leader_role or LEADER) in map(fault.roles.get, hit):
+                hit.add(LEADER)
+            hits_by_kind.setdefault(kind_of_injection(fault), set()).update(hit.intersection(self.leaders))
+        return {kind: sorted(hit) for kind, hit in hits_by_kind.items() if hit}
 
     def describe(self, guarantee: str, fault: RecordedInjection | None) -> str:
         """Return what `held` rests on, such as `kill of n2, 31 writes to catch up on`."""
@@ -191,6 +212,11 @@ def _separates_servers(fault: RecordedInjection) -> bool:
     """Return whether a fault keeps writes from a server. Latency does not, and neither does a cut of the clients' links."""
     has_only_clients = bool(fault.links) and all(CLIENT in link.split("->") for link in fault.links)
     return recorded_fault_traits(fault.fault).outage_phrase is not None and not has_only_clients
+
+
+def _lacks_majority(replica: str, members: Sequence[str], cut_links: Sequence[str]) -> bool:
+    reached = [other for other in members if {f"{replica}->{other}", f"{other}->{replica}"}.isdisjoint(cut_links)]
+    return 2 * len(reached) <= len(members)
 
 
 def _restarted_by(fault: RecordedInjection) -> list[str]:

@@ -10,23 +10,30 @@ import itertools
 from collections.abc import Callable, Iterator, Sequence
 
 from rashomon.harness.campaign.defaults import functions_of
+from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
+from rashomon.harness.checkers.run.liveness import observation
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.engine.opening import is_permanent
+from rashomon.harness.engine.phases import Phases
 from rashomon.harness.engine.runtime import TaskRuntime
+from rashomon.harness.history.events import Event
 from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.runs.client_probes import REPLICATION_TIMEOUT_SECONDS, write_and_read_among
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.executables.clients import PROBE_KEY
+from rashomon.harness.text import join_names
 from rashomon.harness.workloads import WORKLOADS, workloads_with_operation
 from rashomon.harness.workloads.client_process import Send, Task, Wait
+from rashomon.harness.workloads.observed_roles import ObservedRoles
 from rashomon.node.protocol import Outcome
 
 _FIRST_VALUE = 4_712_001
 _REPLICATION_SECONDS = 10.0
 _copies_by_cluster: dict[str, int] = {}
 """The most replicas that have returned the write in an earlier run of this process. Later runs wait only for as many."""
+_auxiliaries_by_cluster: dict[str, set[str]] = {}
 
 
 def probe_functions(spec: RunSpec) -> tuple[str, str] | None:
@@ -52,15 +59,18 @@ class Formation:
     """The wait for one cluster. `setup_seconds` is the time that its start has taken."""
 
     def __init__(self, spec: RunSpec, cluster: RealCluster, runtime: TaskRuntime, setup_seconds: float) -> None:
-        self.last_writes: dict[str, Outcome] = {}
-        """The response of each replica to its last write."""
         self._spec = spec
         self._cluster = cluster
         self._runtime = runtime
         self._write, read = probe_functions(spec) or ("", "")
-        self.is_possible = read == "read"  # a queue may ignore the key
+        is_needed = not (spec.interactive or spec.has_request_steps or WORKLOADS[spec.workload.name].runs_flows)
+        self._has_own_keys = is_needed and read == "read"  # a queue may ignore the key
+        self.seconds_for_workload = cluster.ready_seconds if is_needed and not self._has_own_keys else 0.0
+        """How long the faults have to wait for the workload's first change."""
         self._stays_empty = spec.clients.after_first_fault or spec.clients.idle
         self._name = f"{spec.system} {spec.replicas} {spec.workload.name}"
+        auxiliaries = _auxiliaries_by_cluster.setdefault(self._name, set())
+        self.roles = ObservedRoles(serving_members(cluster), runtime.now, auxiliaries)
         self._values = itertools.count(_FIRST_VALUE)
         self._began = runtime.now()
         self._setup_seconds = setup_seconds
@@ -75,6 +85,8 @@ class Formation:
 
         If the store has to stay empty, a successful read takes the place of the write.
         """
+        if not self._has_own_keys:
+            return None
         self._hopeful = set(replicas_of_clients(self._cluster, self._spec))
         self._on_each(sorted(self._hopeful), self._await_success, self._cluster.ready_seconds)
         if not self._key:
@@ -83,6 +95,24 @@ class Formation:
             self._on_each(members, self._await_copy, _REPLICATION_SECONDS)
             _copies_by_cluster[self._name] = max(len(self._holders), _copies_by_cluster.get(self._name, 0))
         return round(self._runtime.now() - self._began, 3)
+
+    def share_roles(self, phases: Phases) -> None:
+        """Let the clients keep the roles up to date, and let the faults aim by them."""
+        self.roles.routes_clients = self._spec.routes_clients and not self._cluster.changes_members
+        self.roles.has_active_fault = lambda: bool(phases.nemesis.active())
+        phases.clients.activity.roles = self.roles
+        self._cluster.observed_statuses = self.roles.statuses
+
+    def events(self) -> Iterator[Event]:
+        """Yield what the whole run has shown about the roles. In an application, other services have the data."""
+        cluster, leaders = self._cluster, self.roles.possible_leaders
+        may_be_application = cluster.services.others and not cluster.leader_role and len(leaders) > 1
+        if len(cluster.serving_replicas) == 1 or cluster.system.is_attached or may_be_application:
+            return
+        text = f"the replicas that may have taken writes before the first fault: {', '.join(leaders)}"
+        if auxiliaries := sorted(self.roles.auxiliaries):
+            text += f"; {join_names(auxiliaries)} served no client even after a failover"
+        yield observation(POSSIBLE_LEADERS, text, leaders)
 
     def _on_each(self, replicas: Sequence[str], task: Callable[[str], Task[None]], seconds: float) -> None:
         tasks = self._runtime.tasks()
@@ -99,7 +129,8 @@ class Formation:
             if self._stays_empty:
                 outcome = yield self._request(replica, "read", key)
             else:
-                outcome = self.last_writes[replica] = yield self._request(replica, self._write, key, value)
+                outcome = yield self._request(replica, self._write, key, value)
+            self.roles.record(replica, not self._stays_empty, outcome)
             is_success = outcome.type == "ok"
             if isinstance(outcome, PresumedOutcome):  # a new response may be a refusal
                 is_success = _has_value((yield self._request(replica, "read", key)))
@@ -116,8 +147,13 @@ class Formation:
         began = self._runtime.now()
         for pause_seconds in _pauses():
             outcome = yield self._request(replica, "read", self._key)
+            self.roles.record(replica, False, outcome)
             if _has_value(outcome):
                 self._holders.add(replica)
+                if replica in self._hopeful and not self.roles.serves(replica, True):  # it may have joined since
+                    value = next(self._values)
+                    write = self._request(replica, self._write, f"{PROBE_KEY}-{value}", value)
+                    self.roles.record(replica, True, (yield write))
                 return
             if self._has_had_its_time(replica, outcome, began) or (yield Wait(pause_seconds)):
                 return
@@ -130,8 +166,7 @@ class Formation:
         seconds = self._runtime.now() - began
         if read.type != "ok":  # it may never serve reads, or still be joining, which takes longer in a slow system
             return seconds >= (self._setup_seconds + began - self._began) / 2
-        takes_writes = replica in self.last_writes and self.last_writes[replica].type == "ok"
-        return takes_writes and seconds >= REPLICATION_TIMEOUT_SECONDS  # it may have its own data
+        return self.roles.serves(replica, True) and seconds >= REPLICATION_TIMEOUT_SECONDS  # it may have its own data
 
     def _request(self, replica: str, f: str, key: str, value: int | None = None) -> Send:
         return Send(replica, "formation", next(self._values), {"f": f, "key": key, "value": value})

@@ -138,6 +138,8 @@ class GuaranteeEvidence:
             names=list(self._names()),
             damage=find_damage(self._spec, checks, self._injections, self._has_stopped_waiting),
             doubts=[rule.name for rule in doubts],
+            leaders=self._exposure.leaders,
+            hits=self._exposure.hits(),
         )
         unmet_by_run = dict.fromkeys(doubts, "") | self._unmet_by_run(checks, is_sound)
         violated = violated_guarantees(self._spec, checks)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.faults.services import targets_of
@@ -172,12 +173,14 @@ class RealRun:
         spec = self.spec
         cluster.begin_run(secrets.token_hex(8), spec.seed)
         runtime = ThreadRuntime(self.interrupt, partial(cluster.connect, spec.clients.timeout_seconds))
-        formation = Formation(spec, cluster, runtime, self._record.elapsed())
-        chooses_each_request = spec.interactive or spec.has_request_steps or workload.runs_flows
-        awaits_formation = system.client_interface is not None and not chooses_each_request
-        formed = formation.wait() if awaits_formation and formation.is_possible else None
+        formation = Formation(spec, cluster, runtime, self._record.elapsed()) if system.client_interface else None
+        formed = formation.wait() if formation else None
         follows_leader = _must_follow_leader(spec, system, cluster)
-        leaders = Leaders(cluster) if follows_leader or spec.skip_idle_time else None
+        leaders = (
+            Leaders(cluster, formation.roles.leaders if formation else list)
+            if follows_leader or spec.skip_idle_time
+            else None
+        )
         write_samples = partial(append_samples, self.directory / "statuses.jsonl")
         # In a flow, the statements of a health check would pass for the application's polls.
         sends_requests = not workload.runs_flows or bool(cluster.leader_role)
@@ -222,10 +225,12 @@ class RealRun:
                 is_enough=is_enough,
                 known_damage=self._known_damage,
                 is_work_done=is_work_done if may_end_points else None,
-                formation_seconds=cluster.ready_seconds if awaits_formation and not formation.is_possible else 0.0,
+                formation_seconds=formation.seconds_for_workload if formation else 0.0,
             ),
             self.progress,
         )
+        if formation:
+            formation.share_roles(phases)
         point_streams = [
             PointStream(stream, spec, cluster, history, phases.clients) for stream in spec.nemesis.point_streams
         ]
@@ -244,7 +249,9 @@ class RealRun:
             with suppress(NetworkError):  # the network has failed, and the run will be marked as tainted
                 if not system.is_embedded and (requests := cluster.max_requests()) is not None:
                     history.append(requests_sent(requests))
-                for event in self._probe_client(cluster, system, phases, watch):
+                for event in chain(
+                    formation.events() if formation else (), self._probe_client(cluster, system, phases, watch)
+                ):
                     history.append(event)
         except (ClusterError, RashomonError):
             if not cluster.network.blocked_connections():  # otherwise the error is only a consequence

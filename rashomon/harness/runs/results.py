@@ -22,6 +22,7 @@ from rashomon.harness.campaign.unsent_operations import describe_unsent_operatio
 from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.availability import Availability
+from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, UNDECLARED_MODEL, Circumstances, decide
 from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors
 from rashomon.harness.checkers.run.liveness import Liveness
@@ -132,7 +133,8 @@ class RunRecord:
         spec = self.spec
         leader_role = make_system(spec.system.name, spec.system.options, spec.machine).leader_role
         has_limit = any(key == "failover_seconds" for key, _, _ in spec.require.numeric_limits())
-        self.can_fail_over = has_limit or (spec.replicas > 1 and leader_role is not None)
+        has_leader = leader_role is not None or len(possible_leaders(non_client_events)) == 1
+        self.can_fail_over = has_limit or (spec.replicas > 1 and has_leader)
         self.evidence_summary = self._summarize_evidence(successes, non_client_events, leader_role)
         self.caveats = caveats(history)
         self.messages = message_counts(non_client_events)

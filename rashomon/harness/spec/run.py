@@ -166,6 +166,7 @@ class RunSpec(ExtensibleSpec):
         "must_succeed_after",
         "must_read",
         "recognizes_refusals",
+        "routes_clients",
         "probes_client",
         "distinctive_values",
         "maintenance",
@@ -278,6 +279,11 @@ class RunSpec(ExtensibleSpec):
         default=False,
         description="Whether the final reads do not wait for a former leader that refuses like the other followers, even if "
         "the outcome of such a refusal is unknown. New runs of external systems set it.",
+    )
+    routes_clients: bool = Field(
+        default=False,
+        description="Whether pinned clients send most requests that their replica refuses to a replica that serves them. New "
+        "real runs of external systems set it, unless the campaign has `clients.mode` or limits.",
     )
     probes_client: bool = Field(
         default=False,

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from rashomon.harness.workloads.client_process import BeforeRetry, ReplicaSelector, Task, WorkloadClient, back_off
+from rashomon.harness.workloads.client_process import BeforeRetry, Task, WorkloadClient, back_off
+from rashomon.harness.workloads.replica_selectors import ReplicaSelector
 from rashomon.harness.workloads.workload import Workload, keys_of
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
@@ -16,6 +17,8 @@ def read_of(workload: Workload, key: str) -> Operation | None:
 
 class DedicatedReader(WorkloadClient):
     """Replaces each planned operation with a read of the key that was last changed through another replica."""
+
+    is_dedicated_reader = True
 
     def perform(
         self, operation: Operation, selector: ReplicaSelector | None = None, before_retry: BeforeRetry = back_off

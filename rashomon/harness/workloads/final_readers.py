@@ -12,9 +12,10 @@ from dataclasses import replace
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, ReplicaSelector, Task, Wait
+from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
 from rashomon.harness.workloads.pacing import first_unused_process
 from rashomon.harness.workloads.replica_activity import is_unreachable
+from rashomon.harness.workloads.replica_selectors import ReplicaSelector
 from rashomon.harness.workloads.workload import FinalOperation
 from rashomon.node.protocol import Outcome
 

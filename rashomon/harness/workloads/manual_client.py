@@ -12,16 +12,9 @@ from typing import Any
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.workloads.client_process import (
-    ClientContext,
-    ClientProcess,
-    ReplicaSelector,
-    Result,
-    Task,
-    Wait,
-    WorkloadClient,
-)
+from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Result, Task, Wait, WorkloadClient
 from rashomon.harness.workloads.pacing import Pace, first_unused_process
+from rashomon.harness.workloads.replica_selectors import ReplicaSelector
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 

@@ -9,6 +9,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
+from rashomon.harness.workloads.observed_roles import ObservedRoles
 from rashomon.node.protocol import Outcome
 
 _MAX_ERRORS_PER_REPLICA = 20
@@ -44,8 +45,10 @@ class ReplicaActivity:
         Unless `recognizes_refusals` is set, no error with an unknown outcome is a standby error. `learns_late` is for a
         workload that sends some function to a standby only in the end, so that its refusal is new.
         """
+        self.roles: ObservedRoles | None = None
+        """None unless the run has real replicas of an external system."""
         self._learns_late = learns_late
-        self._has_standbys = has_standbys
+        self._has_leader_role = has_standbys
         self._recognizes_refusals = recognizes_refusals
         self._lock = threading.Lock()
         self._served: dict[str, int] = {}
@@ -94,6 +97,8 @@ class ReplicaActivity:
 
     def faults_began(self, time: int) -> None:
         """Record that a fault is active at `time`, on the history's clock. Only the first call has an effect."""
+        if self.roles is not None:
+            self.roles.faults_began()
         with self._lock:
             if self._standby_errors is None:
                 self._standby_errors = frozenset(
@@ -131,6 +136,10 @@ class ReplicaActivity:
 
     def _is_standby_error(self, outcome: Outcome) -> bool:
         return _kind_of_error(outcome) in (self._standby_errors or ()) and self._may_come_from_standby(outcome)
+
+    @property
+    def _has_standbys(self) -> bool:
+        return self._has_leader_role or (self.roles is not None and self.roles.has_single_leader)
 
     def _may_come_from_standby(self, outcome: Outcome) -> bool:
         if outcome.type == "fail":

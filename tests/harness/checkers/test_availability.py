@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.run.availability import Availability
+from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
+from rashomon.harness.checkers.run.liveness import observation
 from rashomon.harness.history.events import Event
 from tests.support.snapshots import wording
+from tests.support.staged_runs import Run
 
 
 def history(*events: tuple[float, str, Any]) -> list[Event]:
@@ -119,3 +123,14 @@ def test_progress_during_a_fault_counts_successes_until_healing_begins() -> None
     (progress,) = found["progress"]
     assert progress["succeeded"] == 20
     assert progress["per_second"] == 10.0
+
+
+@pytest.mark.parametrize(("takes_over", "seconds"), [(True, 6.0), (False, 3.0)])
+def test_a_failover_ends_with_the_first_write_of_another_replica(takes_over: bool, seconds: float) -> None:
+    run = Run()
+    run.inject("partition", ["n1"], links=["n1->n2", "n1->n3"])
+    run.send("write", "a", 1, replica="n1")
+    run.send("write", "a", 2, replica="n2", outcome="ok" if takes_over else "fail")
+    run.heal()
+    run.add(observation(POSSIBLE_LEADERS, "", ["n1"]))
+    assert Availability().check(run.events, CheckOptions()).statistics["failover_seconds"] == seconds

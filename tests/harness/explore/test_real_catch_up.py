@@ -78,3 +78,34 @@ def test_a_skipped_kind_of_fault_gives_its_reason(tmp_path, monkeypatch):
     search = search_of(describe(tmp_path))
     play(search, recovering_only_from("leader"), 1)
     assert "strace is missing" in recovery_cells(search)["power loss"].reason
+
+
+def always_held(*leaders):
+    """Return a system whose cells hold in every run. A fault hits one of its `leaders` only if it names that one."""
+
+    def system(case):
+        kind = planned_kinds(case)[0]
+        hits = [leader for leader in leaders if leader in targets_of(case) or targets_of(case)[0] == "all"]
+        tests = [GuaranteeTest(guarantee=RECOVERY, faults=kind, outcome="held", detail="runs")]
+        guarantees = RunGuarantees(names=[RECOVERY], tests=tests, leaders=list(leaders), hits={kind: hits})
+        return replace(VALID, guarantees=guarantees)
+
+    return system
+
+
+def test_the_search_aims_at_the_only_replica_that_takes_writes(tmp_path):
+    search = search_of(describe(tmp_path, "read write", leader=""))
+    cases = openings(search, always_held("leader"))
+    assert targets_of(cases[0]) == ["leader"]
+    assert not any("in turn" in case.case for case in cases)
+    assert "one follower does not hear the leader" in search.plans[0].pattern_names
+    assert recovery_cells(search)["network"].state == "held"
+
+
+def test_if_all_replicas_take_writes_each_is_hit_before_a_cell_holds(tmp_path):
+    search = search_of(describe(tmp_path, "read write", leader=""))
+    play(search, always_held("n1", "n2", "n3"), 1)
+    assert "no conclusive run has hit n1, n2, n3" in recovery_cells(search)["network"].reason
+    added = [case for case in openings(search, always_held("n1", "n2", "n3")) if "in turn" in case.case]
+    assert [planned_kinds(case) for case in added] == [["network"], ["pause"]]
+    assert {recovery_cells(search)[kind].state for kind in ("network", "pause", "crash")} == {"held"}

@@ -18,7 +18,9 @@ BY_GUARANTEE = {
     RECOVERY: {"no later restart", "healed", "own replica", "plain reads"},
     READS: {"later read", "plain reads"},
 }
-BY_KIND = {"power loss": {"tracked files", "reached data"}}
+BY_KIND = {"power loss": {"tracked files", "reached data"}} | {
+    kind: {"leader hit"} for kind in ("network", "pause", "crash")
+}
 STOPS = ("crash", "power loss")
 BY_CELL = {
     WRITES: {kind: {"all replicas down", "lasting overwrite"} for kind in STOPS} | {"disk": {"restart from disk"}},
@@ -52,7 +54,7 @@ def test_a_cell_is_unknown_if_it_was_tested_but_the_result_is_in_doubt():
 def test_the_repeat_of_a_finding_is_excused_only_from_the_rules_about_its_faults():
     assert names(scope="schedule") == {
         *("all replicas down", "lasting overwrite", "restart from disk"),
-        *("missed writes", "write during fault", "no later restart"),
+        *("missed writes", "write during fault", "no later restart", "leader hit"),
     }
 
 

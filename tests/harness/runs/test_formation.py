@@ -90,6 +90,7 @@ class Store(TaskRuntime, Tasks):
 @pytest.fixture(autouse=True)
 def _no_earlier_runs(monkeypatch):
     monkeypatch.setattr(formation, "_copies_by_cluster", {})
+    monkeypatch.setattr(formation, "_auxiliaries_by_cluster", {})
 
 
 def seconds_until_formed(store, setup_seconds=0.0, **clients):
@@ -135,4 +136,6 @@ def test_a_store_that_has_to_be_empty_gets_no_write(key):
 @pytest.mark.parametrize(("workload", "is_possible"), [("set", True), ("queue", False), ("bank", False)])
 def test_only_workloads_with_separate_keys_get_an_extra_write(workload, is_possible):
     store = Store()
-    assert Formation(spec_of(workload=Named(name=workload)), store, store, 0).is_possible == is_possible
+    waiting = Formation(spec_of(workload=Named(name=workload)), store, store, 0)
+    waiting.wait()
+    assert (bool(store.values), waiting.seconds_for_workload) == (is_possible, 0 if is_possible else 30)

@@ -10,6 +10,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_observations import (
+    POSSIBLE_LEADERS,
     contacted_replicas,
     found_apart,
     repeated_reads,
@@ -19,6 +20,7 @@ from rashomon.harness.checkers.run.client_observations import (
 from rashomon.harness.checkers.run.final_reads import STOPPED_WAITING
 from rashomon.harness.checkers.run.liveness import SILENT, observation
 from rashomon.harness.history.faults import EXITED
+from rashomon.harness.report.consistency import tables_of_runs
 from rashomon.harness.report.held_rules import RULES, explain_shortfall
 from rashomon.harness.runs import guarantees as guarantees_module
 from tests.support.staged_runs import ALL, DELETES, READS, RECOVERY, WRITES, Run, with_data
@@ -75,6 +77,38 @@ def test_a_restart_of_all_tests_the_data_and_that_of_one_replica_tests_the_recov
     one.send("delete", "b")
     finished(outage(one, power=power, **FOLLOWER))
     assert [one.unmet(name, kind) for name in (WRITES, DELETES, RECOVERY)] == ["all replicas down"] * 2 + [""]
+
+
+def cut_off(replica, role, leaders, peers=ALL, **spec):
+    """Return a run of an external system in which a replica was cut off from its `peers`."""
+    links = [f"{replica}->{peer}" for peer in peers if peer != replica]
+    run = outage(with_data(**spec), "partition", targets=[replica], roles={replica: role} if role else {}, links=links)
+    return finished(run, observation(POSSIBLE_LEADERS, "", leaders))
+
+
+def network_cell(*runs):
+    (table,) = tables_of_runs(("store", run, "run") for run in runs)
+    return next(cell for row in table.rows for cell in row.cells if (row.guarantee, cell.faults) == (WRITES, "network"))
+
+
+def test_no_cell_holds_before_a_conclusive_run_has_cut_off_the_leader():
+    follower = cut_off("n2", "follower", ["n1"]).guarantees()
+    leader = cut_off("n1", "leader", ["n1"])
+    partly = cut_off("n1", "leader", ["n1"], peers=["n2"]).guarantees()
+    cell = network_cell(follower, partly, leader.guarantees(is_sound=False))
+    assert (cell.state, cell.reason.partition(". ")[0]) == (
+        "not tested",
+        "The leader may have been spared (no conclusive run has hit the leader)",
+    )
+    assert network_cell(follower, leader.guarantees()).state == "held"
+
+
+def test_an_unknown_leader_takes_a_fault_of_each_replica_that_takes_writes(tmp_path):
+    first, second = (
+        cut_off(replica, None, ["n1", "n3"], **described(tmp_path)).guarantees() for replica in ("n1", "n3")
+    )
+    assert "no conclusive run has hit n3)" in network_cell(first).reason
+    assert network_cell(first, second).state == "held"
 
 
 def test_overlapping_kills_can_stop_all_replicas():

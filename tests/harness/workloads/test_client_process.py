@@ -17,7 +17,6 @@ from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.harness.workloads.client_process import (
     ClientContext,
     ClientProcess,
-    ReplicaSelector,
     Result,
     Send,
     Wait,
@@ -28,6 +27,7 @@ from rashomon.harness.workloads.final_readers import FinalReadRound
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.harness.workloads.pacing import Pace
 from rashomon.harness.workloads.register import Register, RegisterOptions
+from rashomon.harness.workloads.replica_selectors import ReplicaSelector
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome

@@ -20,9 +20,10 @@ from rashomon.harness.history.validate import validate
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.systems.builtin_client import HttpClient
 from rashomon.harness.systems.client import Connections, RequestId
-from rashomon.harness.workloads.client_process import LeaderSelector, ReplicaSelector, Result, send_with_retries
+from rashomon.harness.workloads.client_process import Result, send_with_retries
 from rashomon.harness.workloads.pacing import next_process
 from rashomon.harness.workloads.register import Register, RegisterOptions
+from rashomon.harness.workloads.replica_selectors import LeaderSelector, ReplicaSelector
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 from tests.support.fake_service import FakeService
@@ -54,9 +55,9 @@ def history(tmp_path: Path) -> Iterator[HistoryWriter]:
 @pytest.fixture
 def hasty(monkeypatch: pytest.MonkeyPatch) -> None:
     """For tests that are not about the waits between attempts."""
-    monkeypatch.setattr("rashomon.harness.workloads.client_process._FIRST_BACKOFF_SECONDS", 0.001)
-    monkeypatch.setattr("rashomon.harness.workloads.client_process._MAX_BACKOFF_SECONDS", 0.005)
-    monkeypatch.setattr("rashomon.harness.workloads.client_process._LATE_SECONDS", (0.005, 0.03))
+    monkeypatch.setattr("rashomon.harness.workloads.replica_selectors._FIRST_BACKOFF_SECONDS", 0.001)
+    monkeypatch.setattr("rashomon.harness.workloads.replica_selectors._MAX_BACKOFF_SECONDS", 0.005)
+    monkeypatch.setattr("rashomon.harness.workloads.replica_selectors._LATE_SECONDS", (0.005, 0.03))
 
 
 def wait_until(condition: Callable[[], bool]) -> None:

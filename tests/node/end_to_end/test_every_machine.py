@@ -22,7 +22,8 @@ from rashomon.harness.engine.runtime import drive
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import make_workload
-from rashomon.harness.workloads.client_process import ReplicaSelector, send_with_retries
+from rashomon.harness.workloads.client_process import send_with_retries
+from rashomon.harness.workloads.replica_selectors import ReplicaSelector
 from rashomon.harness.workloads.workload import Memory
 from rashomon.node.protocols import PROTOCOLS
 from tests.support import ROOT

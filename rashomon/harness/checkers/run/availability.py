@@ -15,6 +15,7 @@ success, or null if there was none. `progress` gives the number of successes whi
 clients had pending operations during that time.
 
 `failovers` gives the time from each verified fault to the return of the first successful write that was called after it.
+In an external system, a replica that was cut off cannot end that time if another replica takes over during the fault.
 If no write succeeded, `ended` is false and the time is a lower bound. `failover_seconds` is the longest of these times.
 A scenario has no failover time, because its script decides when the next write is sent.
 
@@ -28,6 +29,7 @@ the service is available::
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Any
@@ -35,6 +37,7 @@ from typing import Any
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.calls import read_calls
+from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.checkers.run.downtime import (
     PAUSE_NS,
     CallIndex,
@@ -45,6 +48,7 @@ from rashomon.harness.checkers.run.downtime import (
     end_of_measurement,
     merge,
 )
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.text import list_first
@@ -113,7 +117,10 @@ def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[
     if not faults or options.scenario is not None:
         return {}
     index = CallIndex(calls_around_faults(history, options, faults), writes=True)
-    failovers = [(fault, failover) for fault in faults if (failover := index.failover(fault))]
+    index_by_number = _indexes_of_takeovers(history, options, faults)
+    failovers = [
+        (fault, failover) for fault in faults if (failover := index_by_number.get(fault.number, index).failover(fault))
+    ]
     if not failovers:
         return {}
     fault, longest = max(failovers, key=lambda pair: pair[1].length)
@@ -123,7 +130,7 @@ def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[
         text += f", followed by {list_first(list(map(describe_fault, overlapping)), 1)}"
     if longest.success is None:
         text = f"at least {text}, because no later write succeeded"
-    elif longest.length - index.proved(longest) >= PAUSE_NS:
+    elif longest.length - index_by_number.get(fault.number, index).proved(longest) >= PAUSE_NS:
         text = f"at most {text}, with too few writes for a precise time"
     return {
         "failover_seconds": _seconds(longest.length),
@@ -139,6 +146,23 @@ def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[
             for fault, failover in failovers
         ],
     }
+
+
+def _indexes_of_takeovers(
+    history: Sequence[Event], options: CheckOptions, faults: Sequence[RecordedInjection]
+) -> dict[int, CallIndex]:
+    """Return the writes to the other replicas for each partition during which one of them succeeded, by its number."""
+    partitions = [fault for fault in faults if fault.links and recorded_fault_traits(fault.fault).outage_phrase]
+    if not (partitions and possible_leaders(history)):
+        return {}
+    calls = list(read_calls(history, options))
+    indexes = {}
+    for fault in partitions:
+        index = CallIndex([call for call in calls if call.replica not in fault.targets], writes=True)
+        failover = index.failover(fault)
+        if failover and failover.success and failover.success.called < (fault.healing_at or math.inf):
+            indexes[fault.number] = index
+    return indexes
 
 
 def _recovery(injection: RecordedInjection, healed_at: int, successes: Sequence[int]) -> dict[str, Any]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from rashomon.harness.history.events import HARNESS, Event
 
@@ -12,6 +12,12 @@ CONTACTED_REPLICAS = "asked replicas"
 REPEATED_READS = "repeated reads"
 FOUND_APART = "found apart"
 MISUNDERSTANDING = "misunderstanding"
+POSSIBLE_LEADERS = "possible leaders"
+"""The event that lists the replicas that may lead. Only real runs with several replicas of an external system have it."""
+
+
+def possible_leaders(events: Iterable[Event]) -> list[str]:
+    return next((list(event.get("replicas", ())) for event in events if event.get("f") == POSSIBLE_LEADERS), [])
 
 
 def requests_sent(max_requests_by_replica: Mapping[str, int]) -> Event:

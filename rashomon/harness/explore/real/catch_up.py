@@ -1,7 +1,8 @@
 """Adds an opening run for each kind of fault under which no replica has had to catch up yet.
 
 The opening hits the leader, and a system without failover takes no writes meanwhile. These runs hit a follower instead, or
-each replica in turn if the leader is unknown. They fill the row "replicas recover" of the consistency report.
+each replica in turn if the leader is unknown. They fill the row "replicas recover" of the consistency report. If the
+leader is unknown, they also make sure that it is hit.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import CATCH_UP_RUNS, FaultPattern, Faults, longest_seconds
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import Trial
-from rashomon.harness.report.held_rules import MISSED_WRITES, REACHED_DATA
+from rashomon.harness.report.held_rules import MISSED_WRITES, REACHED_DATA, LeaderHits
 from rashomon.harness.run_result import RunGuarantees
 
 
@@ -21,9 +22,10 @@ def catch_up_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Tr
     """Yield the remaining runs for the system with the index `subject`."""
     results = [run.guarantees for run in state.runs if run.subject == subject and run.guarantees]
     for kind, run in CATCH_UP_RUNS.items():
-        if f"{subject} {run.name}" in state.runs_by_shape or not _needs_follower(results, kind):
+        has_leader = "leader" not in plan.missing_roles
+        is_needed = _needs_follower(results, kind) or (not has_leader and _may_have_spared_leader(results, kind))
+        if f"{subject} {run.name}" in state.runs_by_shape or not is_needed:
             continue
-        has_leader = "leader" not in plan.subject.missing_roles
         stages = run.stages if has_leader else _in_turn(run.stages[-1], _replicas_of(plan))
         name = run.name if has_leader else run.name_without_leader
         if choice := plan.with_pattern(name, _as_pattern(stages)):
@@ -40,6 +42,15 @@ def _needs_follower(results: Sequence[RunGuarantees], kind: str) -> bool:
         return False
     reasons = {test.reason for test in tests} | {test.reason for test in missed}
     return MISSED_WRITES.name in reasons or REACHED_DATA.name in reasons
+
+
+def _may_have_spared_leader(results: Sequence[RunGuarantees], kind: str) -> bool:
+    """Return whether a cell would be `held` once each replica has been hit."""
+    hits = LeaderHits()
+    for result in results:
+        hits.add(result)
+    held = (test for result in results for test in result.tests if test.faults == kind and test.outcome == "held")
+    return any(hits.missing(test.guarantee, kind) for test in held)
 
 
 def _replicas_of(plan: Plan) -> Sequence[str]:

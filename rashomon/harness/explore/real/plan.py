@@ -85,6 +85,7 @@ class Plan:
         """Create the plan. `exchanges` are those of a watched request, which reveal an application's services."""
         self.subject = subject
         self.learned = learned or Learned()
+        self.missing_roles = subject.missing_roles(bool(self.learned.has_leader))
         self._seed = seed
         self.pattern_names: list[str] = []
         self.reason_by_skipped_pattern: dict[str, str] = {}
@@ -98,7 +99,7 @@ class Plan:
         do_replicas_talk = any(set(call).isdisjoint(self.used_services) for call in calls)
         self.has_independent_replicas = may_be_application and bool(self.used_services) and not do_replicas_talk
         """Whether the replicas seem to talk only to other services, so that faults between them would have no effect."""
-        self._has_followers = "follower" not in subject.missing_roles
+        self._has_followers = "follower" not in self.missing_roles
         for_any_replica = {*OPTIONAL_PATTERNS, *SINGLE_OUTAGES}
         self._patterns = {
             name: pattern
@@ -123,7 +124,7 @@ class Plan:
 
     def describe(self, name: str) -> str:
         """Return the name of a fault pattern for the user. It mentions only the roles that the system has."""
-        for role in self.subject.missing_roles if name in self._patterns else ():
+        for role in self.missing_roles if name in self._patterns else ():
             name = name.replace(_PHRASE_BY_ROLE[role], "a replica")
         return name
 
@@ -447,7 +448,8 @@ class Plan:
     ) -> Iterator[FaultItem]:
         for fault, given in faults.items():
             options = {**given, "for_seconds": given.get("for_seconds", round(seconds, 2))}
-            if options.get("target") in self.subject.missing_roles:
+            may_find_role = self.subject.may_show_leader and self.learned.has_leader is None and not self.used_services
+            if options.get("target") in self.missing_roles and not may_find_role:
                 options["target"] = "one"
             if "of_failover" in options:
                 if any("latency_ms" in stated for stated in self.subject.declared_options(fault)):

@@ -62,7 +62,7 @@ def point_run(
         faults.append(stops)
     has_followers = choice.replicas != 1 and not plan.has_independent_replicas
     if run.outage and has_followers and subject.can_overlap([run.fault, run.fault]):
-        target = "one" if "leader" in subject.missing_roles else "leader"
+        target = "one" if "leader" in plan.missing_roles else "leader"
         faults += filter(None, [subject.allowed(run.fault, {**run.outage, "target": target})])
     return choice.with_faults(name, faults)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from rashomon.faults.targets import LEADER
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.explore.real.candidates import with_fewer_clients
 from rashomon.harness.explore.real.choice import RunChoice
@@ -53,6 +54,10 @@ class Search(Scheduler):
             self.patterns.record(trial, outcome)
             return
         self.patterns.learn_times(trial, outcome)
+        if learned.has_leader is None and outcome.guarantees and outcome.guarantees.leaders:
+            learned.has_leader = outcome.guarantees.leaders == [LEADER]
+            exchanges = state.exchanges.get(trial.subject, ())
+            self.plans[trial.subject] = Plan(self.subjects[trial.subject], state.seed, exchanges, learned)
         state.reached_points = sorted({*state.reached_points, *outcome.points.reached})
         names = ("verdict", "reason", "folder", "overhead_seconds", "coverage", "guarantees", "doubted")
         outcome_fields = {name: getattr(outcome, name) for name in names}

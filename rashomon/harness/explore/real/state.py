@@ -77,6 +77,8 @@ class Learned(BaseModel):
     """Whether the first run has ended without a failover."""
     cluster_seconds: float | None = Field(default=None, ge=0, le=1e9)
     """The shortest time that a run of a pattern took outside its working phase: mostly for the start and the final reads."""
+    has_leader: bool | None = None
+    """Whether only one replica acknowledges writes, or reports being the leader."""
     values: dict[str, dict[ValueKind, Acceptance]] = {}
     """For each workload, how the healthy cluster treats each kind of value."""
     value_tests: dict[str, int] = {}

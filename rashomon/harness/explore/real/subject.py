@@ -110,13 +110,19 @@ class Subject:
         self.replicas: list[Any] = self.explore.replicas or [entry.get("replicas") or self._default_replicas()]
         """The cluster sizes to choose from, as values of the campaign key `replicas`."""
         self.services = self.system.services(first.replicas)
-        self.missing_roles = ["follower"] if self.replicas == [1] else []
-        """The targets of the playbook for which a fault hits a random replica instead."""
-        if self.system.leader_role is None:
-            self.missing_roles = ["leader", "follower"]
+        is_real_cluster = self.system.client_interface is not None and not first.cluster_kind.is_simulated
+        can_aim = not (self.system.is_attached or self.services.reserved)
+        self.may_show_leader = is_real_cluster and can_aim and self.replicas != [1]
+        """Whether a run may find a leader by its writes."""
         varies_network = first.cluster_kind.is_simulated and self.explore.network and "simulation" not in entry
         self.networks = _NETWORKS if varies_network else ()
         """The values of the campaign key `simulation` to choose from."""
+
+    def missing_roles(self, has_shown_leader: bool) -> list[str]:
+        """Return the targets of the playbook for which a fault hits a random replica instead."""
+        if self.system.leader_role is None and not has_shown_leader:
+            return ["leader", "follower"]
+        return ["follower"] if self.replicas == [1] else []
 
     def _default_replicas(self) -> int:
         """Return the default cluster size. It is 3, unless the system fixes the size or the campaign names a replica
