@@ -146,6 +146,8 @@ class RunContext:
     """Whether the workload chooses the link of each fault, as flows do at the steps of a request."""
     can_trace_writes: bool = True
     """Whether a power loss knows the bytes of each write. A built-in replica records only its syncs."""
+    may_observe_roles: bool = field(default=False, kw_only=True)
+    """Whether a real run finds the leader by the responses to its clients' writes, so that targets need no `leader_role`."""
 
     @property
     def cluster_kind(self) -> ClusterKind:

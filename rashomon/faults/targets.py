@@ -166,7 +166,7 @@ def target_problem(target: str, run: RunContext) -> str | None:
         )
     if word == "follower" and len(members) < 2:
         return "target 'follower': a single replica has no followers: use 'one', or 2 replicas or more"
-    observes_roles = run.is_described and not run.cluster_kind.is_simulated and not run.is_running
+    observes_roles = run.may_observe_roles and not run.cluster_kind.is_simulated and not run.is_running
     has_roles = run.leader_role is not None or (observes_roles and target not in services.reserved)
     if word not in (*_KEYWORDS_WITHOUT_ROLE, *roles) and not has_roles:
         advice = (

@@ -127,6 +127,7 @@ def run_context(
         can_be_simulated=can_be_simulated and not system.has_program_clocks,  # these would have the same limits there
         runs_scripts=system.runs_scripts,
         is_described=isinstance(system, ExternalSystem),
+        may_observe_roles=system.client_interface is not None,
         can_trace_writes=system.client_interface is not None,
         has_containers=system.needs_docker,
         problem_of_upgrade=system.problem_of_upgrade,

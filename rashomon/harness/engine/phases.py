@@ -163,6 +163,7 @@ class Phases:
             capabilities=spec.cluster_kind,
             has_lock_holders=self.clients.lock_holders is not None,
             services=services_of(cluster),
+            may_observe_roles=hasattr(cluster, "observed_statuses"),
         )
         self.nemesis = Nemesis(
             spec.nemesis,

@@ -17,6 +17,7 @@ from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.engine.opening import is_permanent
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.engine.runtime import TaskRuntime
+from rashomon.harness.extensions import workload_extension
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.operation_errors import OperationError
@@ -63,7 +64,7 @@ class Formation:
         self._cluster = cluster
         self._runtime = runtime
         self._write, read = probe_functions(spec) or ("", "")
-        is_needed = not (spec.interactive or spec.has_request_steps or WORKLOADS[spec.workload.name].runs_flows)
+        is_needed = not (spec.interactive or spec.has_request_steps or workload_extension(spec.workload.name).phases)
         self._has_own_keys = is_needed and read == "read"  # a queue may ignore the key
         self.seconds_for_workload = cluster.ready_seconds if is_needed and not self._has_own_keys else 0.0
         """How long the faults have to wait for the workload's first change."""
