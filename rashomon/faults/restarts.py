@@ -21,12 +21,11 @@ from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.processes import ProcessFault
 from rashomon.faults.real_disks import is_left_out, real_disks_of
 from rashomon.faults.scripts import wait_until_whole
-from rashomon.faults.services import services_of
 from rashomon.faults.targets import TARGET_DESCRIPTION, TargetOptions, candidates_of, choose_targets, is_single_target
 from rashomon.faults.traits import FaultTraits
 
 _POLL_SECONDS = 0.1
-_MAX_STOP_SECONDS = 25.0
+MAX_STOP_SECONDS = 25.0
 """A shutdown is never cut short, so it has to fit into the time that the end of a run allows for healing."""
 _DEFAULT_STOP_SECONDS = 10.0
 _ROLLING = "whether to restart the targets one at a time in random order, and wait until each is ready"
@@ -56,9 +55,9 @@ class RestartableCluster(Cluster, Protocol):
         """
 
     def stop_settings(self, replica: str) -> tuple[str, float | None]:
-        """Return the `stop_signal` and the `stop_grace_period` of a Compose service, or `("", None)` for the defaults.
+        """Return the signal and the grace period that a replica is meant to get, or `("", None)` for the defaults.
 
-        Only a cluster that has services needs this method.
+        This method is optional.
         """
 
     def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
@@ -82,9 +81,9 @@ class RestartOptions(TargetOptions):
     stop_seconds: float | None = Field(
         default=None,
         gt=0,
-        le=_MAX_STOP_SECONDS,
-        description="how long a replica may take to exit after the signal, before it is killed; the default is a "
-        "Compose service's `stop_grace_period`, or 10",
+        le=MAX_STOP_SECONDS,
+        description="how long a replica may take to exit after the signal, before it is killed; the default is 25 for "
+        "local processes, and otherwise a Compose service's `stop_grace_period`, or 10",
     )
     between_seconds: float = Field(
         default=1.0,
@@ -107,7 +106,8 @@ class Restart(ProcessFault):
     as it needs, regardless of `for_seconds`.
 
     The fault is verified by checking that each target exited after the signal. A replica that is still running after
-    `stop_seconds` is killed, which does not count as a clean restart.
+    `stop_seconds` is killed, which counts as a crash. Behind a launcher, such as `runuser`, the signal goes to the
+    process that listens.
     """
 
     name = "restart"
@@ -180,10 +180,10 @@ class Restart(ProcessFault):
         context.replicas.claim(injection.number, {replica: ReplicaClaim.MAY_CRASH})
         activity = context.replicas.activity(replica)
         cluster = _cluster_of(context)
-        own_signal, own_seconds = cluster.stop_settings(replica) if services_of(cluster).instances else ("", None)
+        own_signal, own_seconds = cluster.stop_settings(replica) if hasattr(cluster, "stop_settings") else ("", None)
         signal = _signal_name(self.options.signal or own_signal or "TERM")
         default_seconds = _DEFAULT_STOP_SECONDS if own_seconds is None or own_seconds < 0 else own_seconds
-        seconds = self.options.stop_seconds or min(default_seconds, _MAX_STOP_SECONDS)
+        seconds = self.options.stop_seconds or min(default_seconds, MAX_STOP_SECONDS)
         shutdown = cluster.stop(replica, signal, seconds)
         if shutdown is None:
             injection.details["skipped"][replica] = f"{replica} was not running"
@@ -242,7 +242,7 @@ class Restart(ProcessFault):
             seconds = min(step["stop_seconds"] for step in undisturbed if step["was_killed"])
             remarks += (
                 f"; {', '.join(killed)} did not exit within {seconds:g} s and had to be killed: "
-                "raise `stop_seconds`, or choose another `signal`"
+                f"{'raise `stop_seconds`, or ' if seconds < MAX_STOP_SECONDS else ''}choose another `signal`"
             )
         return remarks
 

@@ -1,15 +1,8 @@
-"""Finds the programs of a replica that runs under `executables/inside.py`, and asks them to shut down.
-
-    supervisor --- PID 1 --- [strace] --- [shells] --- program --- the program's own workers
-
-Only the program gets the signal. A shell or strace would exit at once, and end the replica in the middle of its
-shutdown. Workers are left to the program, which knows in which order to stop them.
-"""
+"""Finds the processes of a replica that runs under `executables/inside.py`, and reads their state."""
 
 from __future__ import annotations
 
 import os
-import signal
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -18,24 +11,15 @@ from pathlib import Path
 _WRAPPERS = {"strace", "sh", "ash", "bash", "dash", "ksh", "zsh"}
 
 
-def request_shutdown(supervisor: int, number: int) -> bool:
-    """Send a signal to the programs of a replica. Returns False if no program is running yet."""
-    children = children_by_parent()
-    was_sent = False
-    for init in children[supervisor]:
-        for pid in list(_programs_below(init, children)):
-            with suppress(ProcessLookupError):
-                os.kill(init, signal.SIGUSR1)
-                os.kill(pid, number)
-                was_sent = True
-    return was_sent
-
-
 def command_lines(supervisor: int) -> list[str]:
     """Return the command line of each program of a replica."""
+    return sorted(" ".join(_read_strings(pid, "cmdline")).strip() for pid in programs_of(supervisor))
+
+
+def programs_of(supervisor: int) -> list[int]:
+    """Return the topmost processes of a replica, other than shells and strace."""
     children = children_by_parent()
-    programs = [pid for init in children[supervisor] for pid in _programs_below(init, children)]
-    return sorted(" ".join(_read_strings(pid, "cmdline")).strip() for pid in programs)
+    return [pid for init in children[supervisor] for pid in _programs_below(init, children)]
 
 
 def environment_of(pid: int) -> dict[str, str]:
@@ -45,11 +29,16 @@ def environment_of(pid: int) -> dict[str, str]:
 
 def _programs_below(parent: int, children: Mapping[int, Sequence[int]]) -> Iterator[int]:
     for pid in children.get(parent, ()):
-        name = Path(_read_strings(pid, "cmdline")[0]).name
-        if name in _WRAPPERS:
-            yield from _programs_below(pid, children)
-        elif name:  # a zombie has no command line
+        if is_program(pid):
             yield pid
+        else:
+            yield from _programs_below(pid, children)
+
+
+def is_program(pid: int) -> bool:
+    """Return whether a process is running, and is neither a shell nor strace."""
+    name = Path(_read_strings(pid, "cmdline")[0]).name
+    return bool(name) and name not in _WRAPPERS  # a zombie has no command line
 
 
 def children_by_parent() -> defaultdict[int, list[int]]:

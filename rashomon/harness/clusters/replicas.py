@@ -171,7 +171,8 @@ class ReplicaSet:
             if self.state(replica) != "up" or replica in self._down_on_purpose:
                 return None
             self._down_on_purpose.add(replica)
-        began, was_sent = timing.monotonic(), False
+        began = timing.monotonic()
+        was_sent = False
 
         def has_exited() -> bool:
             nonlocal was_sent

@@ -9,7 +9,8 @@ therefore killed, paused and resumed as a unit, and leaves no process behind.
     SIGTERM     kill all programs, and exit once they have exited
     SIGTSTP     pause all programs, and then this process
     SIGCONT     resume the programs
-    SIGUSR1     (to PID 1) the programs are shutting down, so wait for all of them to exit
+    SIGUSR1     (to PID 1) the programs are shutting down, so wait for all of them to exit, and for SIGUSR2
+    SIGUSR2     (to PID 1) the servers below the programs have exited, so the remaining processes do not matter
 
 This file runs as a script and imports only the standard library and its neighbors. Its argument is a JSON object with these
 keys:
@@ -70,7 +71,7 @@ _CLONE_NEWPID, _CLONE_NEWNET = 0x20000000, 0x40000000
 _MS_BIND, _MS_REC, _MS_PRIVATE = 0x1000, 0x4000, 0x40000
 _PR_SET_PDEATHSIG = 1
 _SIOCGIFADDR = 0x8915
-_SIGNALS = {signal.SIGTERM, signal.SIGTSTP, signal.SIGCONT, signal.SIGCHLD, signal.SIGUSR1}
+_SIGNALS = {signal.SIGTERM, signal.SIGTSTP, signal.SIGCONT, signal.SIGCHLD, signal.SIGUSR1, signal.SIGUSR2}
 _DISMISSALS = (signal.SIGHUP, signal.SIGPIPE, signal.SIGTERM, signal.SIGUSR1)
 """The signals that end the workers of a program that has succeeded, such as Erlang's resolver."""
 PREPARE_FAILED = 70
@@ -283,6 +284,9 @@ class _MemberPrograms:
         self._name_by_pid: dict[int, str] = {}
         self._exit_file_by_pid: dict[int, int] = {}  # see `traced_start.END_STRACE`
         self._stopping_pids: set[int] = set()
+        self._awaits_servers = False
+        self._final_code: int | None = None
+        """The exit code of the program that has ended the member."""
         self._last_failure = 0
         """With `daemons`, the exit code of the last process that has failed."""
 
@@ -344,6 +348,10 @@ class _MemberPrograms:
             match signal.sigwait(_SIGNALS):
                 case signal.SIGUSR1:
                     self._stopping_pids = self._stopping_pids or set(self._name_by_pid)
+                    self._awaits_servers = True
+                case signal.SIGUSR2:
+                    self._awaits_servers = False
+                    self._exit_if_ended()
                 case signal.SIGTSTP:
                     _signal_all(signal.SIGSTOP)
                     _stop_each_thread()
@@ -359,7 +367,7 @@ class _MemberPrograms:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
             except ChildProcessError:
-                os._exit(self._last_failure)
+                os._exit(self._last_failure if self._final_code is None else self._final_code)
             if not pid:
                 return
             saved_code = os.pread(self._exit_file_by_pid[pid], 9, 0) if pid in self._exit_file_by_pid else b""
@@ -372,7 +380,12 @@ class _MemberPrograms:
                     print(f"{self._name_by_pid[pid]} ended: exit code {code}", file=sys.stderr, flush=True)
                 self._stopping_pids.discard(pid)
                 if not self._stopping_pids:
-                    os._exit(code)
+                    self._final_code = code
+                    self._exit_if_ended()
+
+    def _exit_if_ended(self) -> None:
+        if self._final_code is not None and not self._awaits_servers:
+            os._exit(self._final_code)
 
 
 def _empty(directory: Path) -> None:

@@ -115,11 +115,11 @@ class Host(ABC):
         return True
 
     def request_shutdown(self, replica: str, number: int) -> bool:
-        """Send a signal to the replica's programs, without waiting. Returns False if they have not started yet."""
+        """Send a signal to the replica's programs, without waiting. Returns False if this must be called again."""
         raise ClusterError(f"this cluster cannot send a signal to {replica}")
 
     def stop_settings(self, replica: str) -> tuple[str, float | None]:
-        """Return the signal and the grace period with which a container is meant to be stopped, or `("", None)`."""
+        """Return the signal and the grace period with which a replica is meant to be stopped, or `("", None)`."""
         return "", None
 
     def command_lines(self, replica: str) -> list[str]:

@@ -11,9 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
+from rashomon.faults.restarts import MAX_STOP_SECONDS
 from rashomon.harness.clusters import failed_starts, replica_processes
 from rashomon.harness.clusters.call_connection import CallConnection
 from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.clean_stop import CleanStop
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.executables.inside import PREPARED_ELSEWHERE, PREPARING
 from rashomon.harness.clusters.executables.listening_ports import read_listening_ports
@@ -45,6 +47,7 @@ class Processes(Host):
         self._clocks: ShiftedClocks | None = None
         self._server: CallConnection | None = None
         self._disks = LocalDisks()
+        self._stops: dict[str, CleanStop] = {}
         self._log_by_replica: dict[str, Path] = {}
         self._log_offsets: dict[str, int] = {}
         """Where the log of each replica's current start begins, if earlier starts have received injected disk errors.
@@ -75,6 +78,7 @@ class Processes(Host):
         return replace(place, folder=directory, token=children.token, ends_with_stdin=ends_with_stdin)
 
     def start(self, place: Place, system: System) -> None:
+        self._stops.pop(place.replica, None)
         programs = self._programs_at(place, system)
         if not (directory := self._children.directory / place.replica).exists():
             directory.mkdir()
@@ -136,9 +140,12 @@ class Processes(Host):
         if (child := self._running(replica)) is None:
             return False
         if self._enter is not None:
-            return replica_processes.request_shutdown(child.pid, number)
+            return self._stops.setdefault(replica, CleanStop(child.pid, number)).advance()
         child.send_signal(number)
         return True
+
+    def stop_settings(self, replica: str) -> tuple[str, float | None]:
+        return "", MAX_STOP_SECONDS  # a server may first let its clients finish, which takes MongoDB 15 s
 
     def command_lines(self, replica: str) -> list[str]:
         child = self._running(replica)
