@@ -96,6 +96,7 @@ class RealCluster:
         self._replicas = replica_set(host, system, replica_names(replicas))
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self.change_together = self._replicas.change_together
+        self.await_restarts = self._replicas.await_restarts
         self.have_all_exited = self._replicas.have_all_exited
         self.scripts = ClusterScripts(self._replicas)
         self.supervisor = supervise(self._replicas) if supervise else None
@@ -309,6 +310,11 @@ class RealCluster:
     @property
     def ready_seconds(self) -> float:
         return self._replicas.ready_seconds
+
+    @property
+    def restart_seconds(self) -> float:
+        """How long it may take to restart all replicas, even if each waits for the one before it."""
+        return self.ready_seconds * len(self.replicas)
 
     @property
     def restriction(self) -> str | None:

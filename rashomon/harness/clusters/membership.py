@@ -62,7 +62,7 @@ class ClusterMembership:
         others = [other for other in self._replicas.names if other not in members]
         requests = request_until_confirmed(change, [*members, *others])
         request = next(requests)
-        with self._replicas.changing_membership(replica):
+        with self._replicas.ignoring_exit(replica):
             with suppress(StopIteration):
                 while (seconds := deadline - timing.monotonic() - request.delay_seconds) > 0:
                     timing.sleep(request.delay_seconds)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Protocol
@@ -21,11 +22,12 @@ from rashomon.harness.systems.system import Place, System
 _READY_SECONDS = 20.0
 _READY_SECONDS_PER_REPLICA = 1.0  # extra time per replica, because all replicas start at once
 _RESTART_SECONDS = 5.0
-"""How long to wait for a restarted replica to become ready if it may need other replicas to respond
-(`System.needs_others`). The wait is short because those replicas could be down or partitioned.
+"""How long `restart` waits for a replica that may need other replicas to respond (`System.needs_others`). No fault can
+affect the replica meanwhile, so a longer wait is left to `await_restarts`.
 """
 _SERVICE_RESTART_SECONDS = 15.0
 """How long to wait for the health check of a restarted Compose service that is not a replica."""
+_RESTART_POLL_SECONDS = 0.2
 _HEALTH_POLL_SECONDS = 0.25  # each check starts a process in the container
 _UNTESTED_OPTIONS = (
     "no replica has responded with the options of the upgrade, so check that the new version is installed and supports "
@@ -47,6 +49,8 @@ class ReplicaSet:
 
     starts_before_clients = False
     """Whether the clients' processes may need files that the start of the replicas creates."""
+    has_operator_steps = False
+    """Whether `unfinished_step` or `known_failure` can report anything."""
 
     def __init__(self, host: Host, system: System, names: tuple[str, ...]) -> None:
         self.host = host
@@ -72,9 +76,7 @@ class ReplicaSet:
         self._skewed: set[str] = set()
         self._last_statuses: dict[str, dict[str, Any] | None] = {}
         self._changing: set[str] = set()
-        """The replicas that are currently joining or leaving. A program may exit when it is removed, which does not
-        count as a crash.
-        """
+        """The replicas whose exit is ignored. See `ignoring_exit`."""
         self._changed_options: dict[str, dict[str, Any]] = {}
         """For each upgraded replica, the options of the system that upgrades have changed."""
         self._options_at_start: dict[str, dict[str, Any]] = {}
@@ -83,6 +85,9 @@ class ReplicaSet:
         """The changed options with which some replica has responded."""
         self._restart_doubts: dict[str, str | None] = {}
         """For each restarted replica that has not responded yet, why its exit would not prove a bug."""
+        self._restarted_at: dict[str, float] = {}
+        self._longest_start_seconds = 0.0
+        """The longest time that a start has taken without the hindrance of a fault."""
         self._locks = {replica: threading.RLock() for replica in names}
         """Held while a replica is killed, restarted, paused or resumed."""
 
@@ -212,10 +217,58 @@ class ReplicaSet:
                 self.wait_until_ready(replica)
             except ClusterError:
                 self._notice_death(replica, is_starting=True)
-                if not self.is_left_out(replica) and not (self.policy and self.policy.will_restart(replica)):
+                if not self._may_stay_down(replica):
                     raise
             else:
                 self._failing_to_start.discard(replica)
+
+    def _may_stay_down(self, replica: str) -> bool:
+        return self.is_left_out(replica) or bool(self.policy and self.policy.will_restart(replica))
+
+    def await_restarts(
+        self, replicas: Sequence[str], since: float, has_faults: Callable[[], bool]
+    ) -> Generator[float, None, list[str]]:
+        """Wait up to `ready_seconds` for the replicas that were restarted after `since`. Raises `ClusterError` if one exits.
+
+        A replica that may need `recover`, or the end of other faults, gets only as long as earlier starts have taken. Returns
+        such replicas.
+        """
+        restarted = [replica for replica in replicas if self._restarted_at.get(replica, -math.inf) >= since]
+        began = max(map(self._restarted_at.__getitem__, restarted), default=since)
+        while starting := list(filter(self._is_starting, restarted)):
+            seconds = timing.monotonic() - began
+            if seconds > self.ready_seconds:
+                return []
+            if not (has_faults() or "recover" in self.system.cluster_scripts):
+                self._record_start(seconds + _RESTART_POLL_SECONDS)
+            elif seconds > self._longest_start_seconds:
+                return starting
+            yield _RESTART_POLL_SECONDS
+        return []
+
+    def _is_starting(self, replica: str) -> bool:
+        if self.is_disturbed(replica) or self._is_holding():
+            return False
+        with self._locks[replica]:
+            self._notice_death(replica, is_starting=True)
+            if replica in self._dead and not self._may_stay_down(replica) and (death := self._death_of(replica)):
+                raise ClusterError(death.sentence, replica=replica, exit_code=death.exit_code)
+        return self.state(replica) == "up" and bool(self.unfinished_step(replica) or self.status(replica) is None)
+
+    def unfinished_step(self, replica: str) -> str:
+        """Return what has become of a step that must follow the start of a replica, unless it has succeeded."""
+        return ""
+
+    def known_failure(self) -> str:
+        """Return why the replicas cannot be expected to recover from their restarts, or an empty string."""
+        return ""
+
+    def _record_start(self, seconds: float) -> None:
+        self._longest_start_seconds = max(self._longest_start_seconds, seconds)
+
+    def _is_holding(self) -> bool:
+        """Return whether a replica is held at a crash point. It stays so until the next fault, which waits for this restart."""
+        return self.host.real_disks is not None and self.host.real_disks.is_holding()
 
     def restart_after_exit(self, name: str) -> bool:
         """Start a container that has exited by itself, unless a fault keeps it down. Returns False if it is busy."""
@@ -233,6 +286,7 @@ class ReplicaSet:
         place = self.places[replica] = replace(place, start=place.start + 1 if self.has_run else 1)
         options = self._options_at_start[replica] = self._changed_options.get(replica, {})
         self._restart_doubts[replica] = self._doubt_about_restart(replica)
+        self._restarted_at[replica] = timing.monotonic()
         self.host.start(place, self.system.with_options(options) if options else self.system)
         self._down_on_purpose.discard(replica)
         self._dead.discard(replica)
@@ -344,9 +398,7 @@ class ReplicaSet:
                 if death := self._death_of(replica):
                     raise ClusterError(death.sentence, replica=replica, exit_code=death.exit_code)
                 notices.report(lambda: f"{replica} is not ready{self.why_silent(replica)}")
-                # A replica that is held at a crash point stays so until the next fault, which waits for this restart.
-                disks = self.host.real_disks
-                return (disks is not None and disks.is_holding()) or condition()
+                return self._is_holding() or condition()
 
             return wait_until(is_met, seconds, poll_seconds)
 
@@ -420,8 +472,8 @@ class ReplicaSet:
         self._down_on_purpose.update(self._locks)
 
     @contextmanager
-    def changing_membership(self, replica: str) -> Iterator[None]:
-        """Ignore an exit of this replica within the block, because a program may exit when it leaves the cluster."""
+    def ignoring_exit(self, replica: str) -> Iterator[None]:
+        """Ignore an exit of this replica within the block. For example, a program may exit when it leaves the cluster."""
         self._changing.add(replica)
         try:
             yield

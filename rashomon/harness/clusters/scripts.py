@@ -34,7 +34,9 @@ class ClusterScripts:
         self._lock = threading.Lock()
 
     def has(self, name: str) -> bool:
-        return name in self._replicas.system.cluster_scripts
+        return name in self._replicas.system.cluster_scripts or (
+            name == "recover" and self._replicas.has_operator_steps
+        )
 
     def quote_steps(self) -> str:
         """Return a sentence for each of the last steps of start lines that printed something, each followed by a space."""
@@ -70,9 +72,11 @@ class ClusterScripts:
             raise ClusterError(problem)
 
     def repeat(self, name: str) -> Generator[float, None, str]:
-        if not self.has(name):
-            return ""
         replicas, system = self._replicas, self._replicas.system
+        if name == "recover" and (problem := replicas.known_failure() or (yield from self._await_start_steps())):
+            return problem
+        if name not in system.cluster_scripts:
+            return ""
         place, deadline = replicas.places[replicas.names[0]], timing.monotonic() + replicas.ready_seconds
         programs = replace(self._programs(place, system.cluster_scripts[name]), folder=place.folder.parent, user="")
         reported: ScriptResult | None = None
@@ -93,6 +97,14 @@ class ClusterScripts:
             f"`{name}` of {system.title_for_people} did not succeed within {replicas.ready_seconds:g} s: it {reported}; "
             "check the script and the replicas' logs, or raise `ready_seconds`"
         )
+
+    def _await_start_steps(self) -> Generator[float, None, str]:
+        deadline = timing.monotonic() + self._replicas.ready_seconds
+        while problem := next(filter(None, map(self._replicas.unfinished_step, self._replicas.names)), ""):
+            if timing.monotonic() > deadline or self.interrupt.is_set():
+                break
+            yield _POLL_SECONDS
+        return problem
 
     def run_on(
         self,

@@ -29,7 +29,6 @@ _WORK_SECONDS = 1.0
 _OPERATIONS_BEFORE_FAULTS = 100  # at a low rate, a fault would otherwise find no key that is never written again
 _AFTER_VIOLATION_SECONDS = 3.0
 _READ_MARGIN_SECONDS = 0.5
-_MAX_HEALING_SECONDS = 60.0
 _MAX_RESTART_SECONDS = 10.0  # the other fault may rightly prevent all changes
 
 
@@ -67,7 +66,7 @@ class PhasesWithoutIdleTime(Phases):
         """Wait for the healing of the faults that end at this time of the schedule."""
         ending = [planned for planned in self._scheduled if planned.until_seconds == seconds]
         self._runtime.wait(
-            _MAX_HEALING_SECONDS, lambda: self.nemesis.has_reached(ending, seconds), self._tick_with_total
+            self._healing_seconds, lambda: self.nemesis.has_reached(ending, seconds), self._tick_with_total
         )
         healed = self._history.now()
         traits = [fault_traits(planned.fault) for planned in ending]

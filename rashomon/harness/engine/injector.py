@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from rashomon.faults import timing
 from rashomon.faults.cluster import Cluster, ClusterError, Link, NetworkError, PacketsHit
 from rashomon.faults.context import STOPPED_STATES, FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection
@@ -105,6 +106,8 @@ class Injector:
         )
         self._faults.written_values = lambda: tracers_by_index(history.recent())
         self._supervisor: Supervisor | None = getattr(cluster, "supervisor", None)
+        self._active: set[int] = set()
+        """The numbers of the injections whose healing has not begun."""
         self._healed: set[int] = set()
         """The numbers of the injections whose healing is in the history, whether it succeeded or not."""
 
@@ -113,6 +116,7 @@ class Injector:
         `until`, in seconds on the history's clock.
         """
         planned, fault = attempt.planned, attempt.fault
+        self._active.add(planned.number)
         attempt.packets_before = self._packets_hit()
         trigger: dict[str, Any] = {} if cause is None else {"trigger": cause.event}
         if cause is not None and cause.held:
@@ -165,6 +169,8 @@ class Injector:
         """
         planned, fault, injection = attempt.planned, attempt.fault, attempt.injection
         self.record("invoke", "heal", planned, **self._overall_effect(attempt))
+        self._active.discard(planned.number)
+        began = timing.monotonic()
         try:
             fault.heal(self._faults, injection or Injection(planned.fault, planned.number, (), "failed"))
         except Exception as error:
@@ -181,10 +187,17 @@ class Injector:
             self._listener.links_healed(planned)
         evidence = Evidence(None, "not measured: the fault was not fully injected")
         problem = injection and (yield from self._run_steps(fault.finish_healing(self._faults, injection), Sleep))
-        yield from self._wait_for_starts(injection.targets if injection else ())
+        try:
+            starting = yield from self._wait_for_starts(injection.targets if injection else (), began)
+        except ClusterError as error:
+            return self._fail("heal", planned, error)
         applied = self._history.now()
         if problem:
             evidence = Evidence(None, f"not fully healed: {problem}")
+        elif starting:
+            evidence = Evidence(
+                None, f"not measured: {starting[0]} may be waiting for other faults to end, or for `recover`"
+            )
         elif injection is not None:
             # Use `Sleep` so that a stop does not end the retries. A stop heals all other faults, so a retry is then
             # likely to succeed.
@@ -241,11 +254,24 @@ class Injector:
         self.record("fail", function, planned, error=message)
         return StepResult(Evidence(None, f"not measured: {message}"), message)
 
-    def _wait_for_starts(self, replicas: Sequence[str]) -> Task[None]:
-        """Wait for restarted replicas. A cluster whose `restart` cannot wait for the replica provides `is_starting`."""
+    def _wait_for_starts(self, replicas: Sequence[str], since: float) -> Task[list[str]]:
+        """Wait for restarted replicas, and return those that cannot be expected to respond yet.
+
+        A simulated cluster, whose `restart` cannot wait, provides `is_starting`. A real cluster provides `await_restarts`.
+        """
         is_starting = getattr(self._cluster, "is_starting", None)
         while is_starting is not None and any(map(is_starting, replicas)):
             yield Sleep(_START_POLL_SECONDS)
+        if (await_restarts := getattr(self._cluster, "await_restarts", None)) is None:
+            return []
+        steps = await_restarts(replicas, since, lambda: bool(self._active))
+        scripts = getattr(self._cluster, "scripts", None)
+        try:
+            while not (scripts and scripts.interrupt.is_set()):
+                yield Sleep(next(steps))
+        except StopIteration as end:
+            return list(end.value)
+        return []
 
     def _packets_hit(self) -> PacketsHit | None:
         try:

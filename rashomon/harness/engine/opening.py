@@ -43,6 +43,7 @@ class Opening:
         self._must_end = must_end
         self._history = environment.history
         self._formation_seconds = controls.formation_seconds
+        self._healing_seconds = _MAX_HEALING_SECONDS + environment.restart_seconds
         self._ballast = None
         if spec.ballast_mib:
             is_work_done = controls.is_work_done or (lambda: False)
@@ -87,7 +88,7 @@ class Opening:
             nemesis.hold_at(first.until_seconds)
         # The run's tick would report the fault to the clients, which have yet to learn how healthy standbys refuse them.
         self._clients.runtime.wait(
-            first.until_seconds + _MAX_HEALING_SECONDS,
+            first.until_seconds + self._healing_seconds,
             lambda: nemesis.has_reached([first], first.until_seconds),
             lambda _: not self._must_end(),
         )

@@ -29,6 +29,11 @@ class PhaseEnvironment(NamedTuple):
     free_bytes: Callable[[], float] = lambda: math.inf
     """Returns the room that the machine has for more data."""
 
+    @property
+    def restart_seconds(self) -> float:
+        """How much longer the healing of a fault may take because real replicas have to start."""
+        return getattr(self.cluster, "restart_seconds", 0.0)
+
 
 class KnownDamage(NamedTuple):
     """What the search that executes a run has already found. The run then spends its time on other damage."""

@@ -121,6 +121,7 @@ class Phases:
         self._is_traced = environment.is_traced
         self._have_all_exited = environment.have_all_exited
         self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS if environment.is_traced else HEALING_SECONDS
+        self._healing_seconds += environment.restart_seconds
         self._cluster = cluster
         self.serving_replicas: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
         self._operations_check_at = math.inf

@@ -16,7 +16,7 @@ from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, HttpDescri
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
-from rashomon.harness.systems.start_lines.lines import StartLines
+from rashomon.harness.systems.start_lines.lines import FailedRestart, StartLines
 from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.yaml_document import Document, validation_error
 from rashomon.node.registry import unknown_name
@@ -27,6 +27,7 @@ _MODEL_METHODS = ("model_dump", "model_validate")
 """The prefixes that pydantic does not allow in the name of a field."""
 _ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions", "maintenance", "command")
 _NOT_WITH_START = ("run", "kinds", "setup", "prepare", "assemble", "user")
+_ONLY_WITH_START = ("after_each_start", "start_together", "failed_restart")
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 _LEADER = "leader"
 _FOLLOWER = "follower"
@@ -99,6 +100,20 @@ class Description(BaseModel):
         description="The commands that start the replicas on ports of `localhost`, and the steps of the set-up, in order. Use "
         "this key instead of `run`. `rashomon init Procfile` writes it. The commands run in the directory of the description, "
         "and every file that they change is private to the run.",
+    )
+    after_each_start: str = Field(
+        default="",
+        description="A step that follows every start of a replica in `start`, such as one that unseals it. It is repeated "
+        "until it succeeds. Its shell has `$ME`, `$START`, and the replica's `ports` as `$PORT`, `$PORT2`, and so on.",
+    )
+    start_together: bool = Field(
+        default=False,
+        description="Whether the replicas in `start` that have no step between them start and restart at the same time.",
+    )
+    failed_restart: FailedRestart | None = Field(
+        default=None,
+        description="A restart that failed when `rashomon init` tried it. That failure makes a run `unknown`, and `rashomon "
+        "explore` leaves out the faults that cause it. Remove this key once the replicas return.",
     )
     data_paths: list[str] = Field(
         default=[],
@@ -410,6 +425,9 @@ class Description(BaseModel):
             raise validation_error("only the commands of `start` get these variables: remove this key", "env_file")
         if self.open_input and not self.start:
             raise validation_error("only the commands of `start` get this input: remove this key", "open_input")
+        for key in () if self.start else _ONLY_WITH_START:
+            if getattr(self, key):
+                raise validation_error("this key applies only to the commands of `start`: remove it", key)
         for key in _NOT_WITH_START if self.start else ():
             if getattr(self, key):
                 raise validation_error(f"`{key}` cannot be used with `start`: write every command as a line there", key)

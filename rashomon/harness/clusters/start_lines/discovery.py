@@ -27,7 +27,7 @@ from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.start_lines import erlang
 from rashomon.harness.clusters.start_lines.data_paths import ChangedPaths, paths_to_hide
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.order import RETRY_SECONDS
+from rashomon.harness.clusters.start_lines.start_step import RETRY_SECONDS
 from rashomon.harness.clusters.start_lines.trial_input import TrialInput
 from rashomon.harness.clusters.start_lines.views import STEPS
 from rashomon.harness.clusters.start_lines.whole_clusters import SeveralServers, has_listening_child, line_of_server

@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from rashomon.faults.cluster import WipeResult
+from rashomon.harness.clusters import replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.hosts.processes import Processes
@@ -40,15 +41,22 @@ class LineProcesses(Processes):
     def _programs_at(self, place: Place, system: System) -> Programs:
         assert isinstance(system, StartLinesSystem)
         programs = system.programs_at(place)
-        if place.replica not in self._started:
+        if place.start > 1 and (command := system.line_of(place.replica).restart):
+            line = f"START={place.start}\n{command}"
+        elif place.replica in self._started:
+            line = self._restart_lines.line_of(place.replica, system)
+        else:
             self._started.add(place.replica)
             return programs
-        line = self._restart_lines.line_of(place.replica, system)
         return replace(programs, commands=system.programs_in_place_of(place.replica, line, place.folder).commands)
 
     def after_first_start(self, replica: str, ports: Collection[int], seconds: float) -> None:
         """Look at a replica that has taken `seconds` to listen on one of its ports."""
         self._restart_lines.record_first_start(replica, ports, seconds)
+
+    def cpu_seconds(self, replica: str) -> float:
+        child = self._running(replica)
+        return sum(map(replica_processes.cpu_seconds, replica_processes.descendants(child.pid))) if child else 0.0
 
     def empty(self, replica: str) -> WipeResult:
         self._started.discard(replica)

@@ -8,7 +8,7 @@ import shutil
 from collections.abc import Mapping, Sequence
 from itertools import groupby
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
 
@@ -38,6 +38,7 @@ _ARRAY = re.compile(r"(?<==)\([^()]*\)")
 _FUNCTION = re.compile(r"\s*(?:function +[\w:.-]+(?: *\(\))?|[\w:.-]+ *\(\))\s*\{.*[\s;&]\}\s*(?:#[^\n]*)?", re.DOTALL)
 _SUBSTITUTION = re.compile(r"\$\(\([^()]*\)\)|\$\([^()]*\)|`[^`]*`")
 _OR_EXIT = re.compile(r"\|\| *exit\b *\d*")
+_WORD = re.compile(r"\b(?![a-f]+\b)[A-Za-z_]+\b")
 _PAUSE = re.compile(r"\s*sleep +(\d*\.?\d+)s?\s*(#.*)?")
 
 
@@ -53,6 +54,11 @@ class StartLine(BaseModel):
         default=[],
         description="The TCP and UDP ports of `localhost` on which the replica listens. The next line starts when one of them "
         "is open, and no other replica can use them.",
+    )
+    restart: str = Field(
+        default="",
+        description="For a replica, the command of every start but the first, for example without an option that founds the "
+        "cluster. The shell variable `$START` is 2 at the first restart.",
     )
     shared_ports: list[Annotated[int, Field(ge=1, le=65535)]] = Field(
         default=[],
@@ -100,6 +106,36 @@ class StartLine(BaseModel):
         return all(command[0] in _SHELL_SETTINGS or all(map(_ASSIGNMENT.match, command)) for command in commands)
 
 
+class FailedRestart(BaseModel):
+    """A restart after which an idle cluster did not serve again when `rashomon init` tried it."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    after: list[Literal["restart", "kill"]] = Field(min_length=1, description="The faults after which it occurs.")
+    target: Literal["one", "all"] = Field(
+        description="Whether it occurs with any replica, or only after all were down."
+    )
+    exits: bool = Field(default=False, description="Whether a replica exits. Otherwise it runs, but does not serve.")
+    error: str = Field(min_length=1, description="The error in the replica's log if it exits, or else in its response.")
+
+    def follows(self, fault: str, stops_all: bool) -> bool:
+        """Return whether the failure is expected after a `restart` or a `kill`."""
+        return fault in self.after and (stops_all or self.target == "one")
+
+    def is_in(self, log: str) -> bool:
+        """Return whether a log has the error, apart from numbers, times and IDs."""
+        return " ".join(_WORD.findall(self.error)) in " ".join(_WORD.findall(log))
+
+    @property
+    def sentence(self) -> str:
+        subject = "a replica does" if self.target == "one" else "the replicas do"
+        occasion = "a restart" if self.target == "one" else "all were down"
+        return (
+            f"`init` has found that {subject} not return after {occasion} ({self.error}): add what an operator would do, as "
+            "`after_each_start` or as the `restart` of a line, and remove `failed_restart` from the description"
+        )
+
+
 def _check_lines(lines: list[StartLine]) -> list[StartLine]:
     replicas = len(replica_lines(lines))
     if not 1 <= replicas <= MAX_REPLICAS:
@@ -118,6 +154,10 @@ def _check_lines(lines: list[StartLine]) -> list[StartLine]:
         if line.shared_ports and (line.ports or line.is_shell_setting):
             sentence = "only a service that is no replica can have `shared_ports`: start it on a separate line"
             raise validation_error(sentence, number, "shared_ports")
+        if line.restart and not line.ports:
+            raise validation_error(
+                "only a replica is restarted: move this key to a line with `ports`", number, "restart"
+            )
         if line.files_of and not line.is_step:
             raise validation_error("only a step can use the files of a replica: remove this key", number, "files_of")
         if line.files_of and line.files_of not in replica_lines(lines[:number]):

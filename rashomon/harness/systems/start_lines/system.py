@@ -80,6 +80,14 @@ class StartLinesSystem(ExternalSystem):
         programs = programs_of_line(lines, index, self.project, changes, self._line_variables())
         return replace(programs, has_open_input=self.description.open_input)
 
+    def programs_after_start(self, place: Place) -> Programs:
+        """Return how to run `after_each_start` for a replica, as if it were the last step."""
+        ports = enumerate(self.line_of(place.replica).ports, 1)
+        variables = [f"PORT{number if number > 1 else ''}={port}" for number, port in ports]
+        script = f"ME={place.replica} START={place.start} {' '.join(variables)}\n{self.description.after_each_start}"
+        lines = [*self.description.start, StartLine(run=script)]
+        return programs_of_line(lines, len(lines) - 1, self.project, place.shared, self._line_variables())
+
     def _line_variables(self) -> dict[str, str]:
         name = self.description.env_file
         return {**(read_env_file(self.project / name) if name else {}), **self.option_variables}
