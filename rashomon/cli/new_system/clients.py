@@ -52,6 +52,10 @@ class NewClient:
     """A sentence for each thing that the user has to add before a run makes sense."""
     workloads: str = field(default="", kw_only=True)
     """The YAML text with which the campaign makes use of the client's optional operations."""
+    is_complete: bool = field(default=False, kw_only=True)
+    """Whether the operations are meant to work as they are, unless something is `missing`."""
+    variables: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False)
+    """The credentials that the client reads from the environment."""
 
 
 def http_client(name: str, ports: Ports, requests: Mapping[str, str], start: ReplicaSetup) -> NewClient:
@@ -156,7 +160,7 @@ def builtin_client(name: str, system: str, ports: Ports | None, start: ReplicaSe
         keys["options"] = options
     if start.compose and (fit.assemble or Role.JOB in start.compose.guess.roles.values()):
         keys["ready_seconds"] = _SETUP_SECONDS
-    client = NewClient(as_yaml(keys), code, fit.remarks, fit.missing, workloads=_workloads_of(system))
+    client = NewClient(as_yaml(keys), code, fit.remarks, fit.missing, workloads=_workloads_of(system), is_complete=True)
     if fit.assemble:
         client.keys += f"assemble: |  # prepares the cluster for the client\n{indent(fit.assemble, '  ')}\n"
     if start.compose:

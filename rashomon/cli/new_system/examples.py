@@ -103,7 +103,10 @@ def client_from_examples(
         file = _write_guesses(name, learned.guesses)
         remarks.append(f"If a request is wrong, correct {file}, remove the other new files, and use --examples {file}.")
     missing = [f"{visible(problem)}." for problem in learned.problems]
-    return NewClient(learned.text, remarks=remarks, missing=missing, workloads=DELETES if learned.has_delete else "")
+    client = NewClient(learned.text, remarks=remarks, missing=missing, workloads=DELETES if learned.has_delete else "")
+    client.is_complete = True
+    client.variables = {credential.variable: credential.value for credential in found.credentials.known}
+    return client
 
 
 def _ask_to_correct(name: str, guesses: str) -> str:

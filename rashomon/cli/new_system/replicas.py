@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from rashomon.cli.compose.choice import Guess, size_of
@@ -49,6 +50,7 @@ class ReplicaSetup(NamedTuple):
     """The value of `--client` that fits these replicas best."""
     lines: Sequence[StartLine] = ()
     """The key `start`, if the replicas come from a Procfile."""
+    lines_file: Path | None = None
 
     @property
     def campaign(self) -> str:

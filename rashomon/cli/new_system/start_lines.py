@@ -10,10 +10,11 @@ import click
 
 from rashomon.cli.new_system.replicas import ReplicaSetup
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, replica_lines
-from rashomon.harness.systems.start_lines.procfile import env_file_of, read_start_lines
+from rashomon.harness.systems.start_lines.procfile import AFTER_EACH_START, PastedLine, env_file_of, read_start_lines
 from rashomon.harness.text import counted, list_first, shorten
 
 _MAX_LISTED = 5
@@ -21,7 +22,8 @@ _MAX_LISTED = 5
 
 def setup_from_start_lines(path: Path) -> ReplicaSetup:
     """Start the lines of a file once, and return the keys that describe them. Raises `BadInput` or `ClusterError`."""
-    pasted = read_start_lines(path)
+    all_lines = read_start_lines(path)
+    pasted = [line for line in all_lines if not line.label]
     from rashomon.harness.clusters.start_lines.discovery import discover  # unavailable on Windows
     from rashomon.harness.clusters.start_lines.whole_clusters import SeveralServers
 
@@ -54,7 +56,12 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
             "There is only one replica. If its line starts a whole cluster, faults cannot separate the members: write a "
             "line for each of them."
         )
-    keys: dict[str, Any] = {"start": list(map(_as_entry, found.lines)), "open_input": True}
+    keys: dict[str, Any] = {
+        "start": list(map(_as_entry, with_restarts(path, found.lines, all_lines))),
+        "open_input": True,
+    }
+    if steps := [line.command for line in all_lines if line.label == AFTER_EACH_START]:
+        keys["after_each_start"] = steps[0] if len(steps) == 1 else " && ".join(f"{{ {step}\n}}" for step in steps)
     if found.data_paths:
         keys["data_paths"] = found.data_paths
     if found.ready_seconds:
@@ -63,7 +70,23 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
         click.echo(f"The lines get the variables of {env_file} in every run. Their values are not recorded.")
         keys["env_file"] = env_file
     lowest_ports = [min(ports) for ports in ports_by_replica(found.lines).values()]
-    return ReplicaSetup(keys, port=lowest_ports, lines=found.lines)
+    return ReplicaSetup(keys, port=lowest_ports, lines=found.lines, lines_file=path)
+
+
+def with_restarts(path: Path, lines: Sequence[StartLine], pasted: Sequence[PastedLine]) -> list[StartLine]:
+    """Give each replica the command of its line `restart n1: COMMAND`. Raises `BadInput`."""
+    result = list(lines)
+    index_by_replica = replica_lines(lines)
+    for line in pasted:
+        if line.label in ("", AFTER_EACH_START):
+            continue
+        replica = line.label.split()[-1]
+        if (index := index_by_replica.get(replica)) is None:
+            raise BadInput(f"{path}:{line.number}: no line starts {replica}: name one of {', '.join(index_by_replica)}")
+        if result[index].restart:
+            raise BadInput(f"{path}:{line.number}: an earlier line already restarts {replica}: remove one of the two")
+        result[index] = result[index].model_copy(update={"restart": line.command})
+    return result
 
 
 def _propose(original: Path, lines: Sequence[str]) -> str:

@@ -97,6 +97,7 @@ class RealCluster:
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self.change_together = self._replicas.change_together
         self.await_restarts = self._replicas.await_restarts
+        self.hint_for_stall = self._replicas.hint_for_stall
         self.have_all_exited = self._replicas.have_all_exited
         self.scripts = ClusterScripts(self._replicas)
         self.supervisor = supervise(self._replicas) if supervise else None

@@ -263,6 +263,9 @@ class ReplicaSet:
         """Return why the replicas cannot be expected to recover from their restarts, or an empty string."""
         return ""
 
+    def hint_for_stall(self) -> str:
+        return ""
+
     def _record_start(self, seconds: float) -> None:
         self._longest_start_seconds = max(self._longest_start_seconds, seconds)
 

@@ -340,6 +340,7 @@ class Phases:
         if doubt is None:
             parts.append(f"the harness's own pings took {pings.slowest_seconds * 1000:.0f} ms at most")
             parts.append(self._try_final_reads())
+            parts.append(getattr(self._cluster, "hint_for_stall", str)())
         self._history.append(observation(STALLED, "; ".join(filter(None, parts)), self._cluster.replicas, doubt))
 
     def _try_final_reads(self) -> str | None:

@@ -122,6 +122,8 @@ class TableBuilder:
     """The kinds of fault that get a column even if no run has tested them."""
     reason_by_excluded_kind: Mapping[str, str] = field(default_factory=dict)
     """Why no run will have such a fault, and what to change."""
+    unknown_kinds: Sequence[str] = ()
+    """The excluded kinds for which that reason replaces `not tested` with `unknown`."""
     _guarantees: set[str] = field(default_factory=set)
     _best_by_cell: dict[tuple[str, str], tuple[GuaranteeTest | MissedTest, str]] = field(default_factory=dict)
     _held_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
@@ -204,7 +206,10 @@ class TableBuilder:
             return Cell(kind, "missing", (CellEntry(_MISSING, missing),))
         if (guarantee, kind) in self._doubted_run_by_cell:
             return _open_cell(kind, "unknown", _ONLY_WITH_OTHERS, self._doubted_run_by_cell[guarantee, kind])
-        if (best := self._best_by_cell.get((guarantee, kind))) is None:
+        best = self._best_by_cell.get((guarantee, kind))
+        if kind in self.unknown_kinds and (best is None or isinstance(best[0], MissedTest)):
+            return _open_cell(kind, "unknown", self.reason_by_excluded_kind[kind])
+        if best is None:
             return _open_cell(kind, "not tested", self._why_no_test(kind))
         return self._cell_of_test(*best)
 

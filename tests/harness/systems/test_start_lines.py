@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.cli.new_system.start_lines import with_restarts
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.campaign.load import describes_system, parse_campaign
 from rashomon.harness.errors import BadInput
@@ -259,6 +260,7 @@ def test_the_port_of_an_example_selects_the_same_rank_on_every_replica() -> None
         ({"start": [{"run": "init", "files_of": "n1"}, *REPLICAS]}, snapshot("no earlier line starts n1")),
         ({"start": [REPLICAS[0], {**REPLICAS[1], "files_of": "n1"}]}, snapshot("only a step can use the files")),
         ({"start": [{**REPLICAS[0], "shared_ports": [1]}]}, snapshot("only a service that is no replica")),
+        ({"start": [*REPLICAS, {"run": "join", "restart": "kv"}]}, snapshot("only a replica is restarted")),
         ({"run": "kv"}, snapshot("`run` cannot be used with `start`")),
         ({"prepare": "kv"}, snapshot("`prepare` cannot be used with `start`")),
         ({"addresses": ["db1"]}, snapshot("a system needs exactly one of")),
@@ -268,6 +270,17 @@ def test_a_wrong_description_is_rejected(keys: dict[str, Any], message: str) -> 
     with pytest.raises(BadInput) as error:
         load_external_system(describe(**keys))
     assert message in wording(str(error.value))
+
+
+@pytest.mark.parametrize("prompt", ["", "$ "])
+def test_a_label_gives_a_replica_its_restart_command(prompt: str) -> None:
+    commands_in(f"{prompt}./kv 1\n{prompt}./kv 2\nrestart n2: ./kv --join &\nAfter each start: ./unseal $PORT\n")
+    pasted = read_start_lines(Path("Procfile"))
+    assert (pasted[-1].label, pasted[-1].command) == ("after each start", "./unseal $PORT")
+    lines = list(map(StartLine.model_validate, REPLICAS))
+    assert [line.restart for line in with_restarts(Path("Procfile"), lines, pasted)] == ["", "./kv --join"]
+    with pytest.raises(BadInput, match="Procfile:3: no line starts n2: name one of n1"):
+        with_restarts(Path("Procfile"), lines[:1], pasted)
 
 
 def test_data_paths_need_start_lines() -> None:

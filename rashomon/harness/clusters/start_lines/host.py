@@ -35,6 +35,8 @@ class LineProcesses(Processes):
         self._network = network
         self._disks.preparation = "a step of `start`"
         self._restart_lines = RestartLines(children, network)
+        self.first_start_seconds = self._restart_lines.first_start_seconds
+        """How long each replica has taken to listen."""
         self._started: set[str] = set()
         """The replicas that have been started since their files were last erased."""
 

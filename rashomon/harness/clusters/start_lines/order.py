@@ -29,7 +29,7 @@ from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import Death, last_lines
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.redact import redact
-from rashomon.harness.systems.start_lines.lines import StartLine, replica_lines
+from rashomon.harness.systems.start_lines.lines import RESTART_ADVICE, StartLine, replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem, hint_for_failed_line
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import shorten
@@ -63,7 +63,6 @@ class OrderedReplicas(ReplicaSet):
         """The replicas that were down when a change of several replicas began, until their own change has ended."""
         self._predecessors: dict[str, list[str]] = {}
         """For each replica whose restart is in progress, the earlier replicas that restart together with it."""
-        self._first_start_seconds: dict[str, float] = {}
         self._work: dict[str, _Work] = {}
         self._start_steps: dict[str, StartStep] = {}
         self._steps_lock = threading.Lock()
@@ -196,7 +195,7 @@ class OrderedReplicas(ReplicaSet):
         self._stopped_cleanly.discard(replica)
         if failure := self._lines_system.description.failed_restart:
             self._has_known_failure |= failure.follows(fault, all(self.state(name) == "down" for name in self.names))
-        seconds = self._first_start_seconds.get(replica, 0.0) + _IDLE_SECONDS
+        seconds = self._line_host.first_start_seconds.get(replica, 0.0) + _IDLE_SECONDS
         self._work[replica] = _Work(timing.monotonic() + seconds, 0.0)
         super()._start_again(replica)
         self._begin_start_step(replica)
@@ -207,6 +206,21 @@ class OrderedReplicas(ReplicaSet):
         if death and failure and self._has_known_failure and failure.is_in(self.host.end_of_log(replica)):
             return death._replace(doubt=failure.sentence)
         return death
+
+    def deaths(self) -> list[Death]:
+        def with_hint(death: Death) -> Death:
+            is_failed_restart = death.replica in self._restart_doubts and not (death.doubt or death.by_fault)
+            return (
+                death._replace(reason=f"{death.reason}\nIf that is by design, {RESTART_ADVICE}")
+                if is_failed_restart
+                else death
+            )
+
+        return list(map(with_hint, super().deaths()))
+
+    def hint_for_stall(self) -> str:
+        has_restarted = any(place.start > 1 for place in self.places.values())
+        return f"if a restarted replica needs help by design, {RESTART_ADVICE}" if has_restarted else ""
 
     def known_failure(self) -> str:
         failure = self._lines_system.description.failed_restart
@@ -274,7 +288,7 @@ class OrderedReplicas(ReplicaSet):
         for replica in replicas:
             ports = self._lines_system.line_of(replica).ports
             self._wait_for_port(replica, ports)
-            seconds = self._first_start_seconds[replica] = timing.monotonic() - began
+            seconds = timing.monotonic() - began
             self._record_start(seconds)
             self._line_host.after_first_start(replica, ports, seconds)
 

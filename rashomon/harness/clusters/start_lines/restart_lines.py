@@ -43,11 +43,11 @@ class RestartLines:
         self._tried_kinds: dict[str, set[tuple[Path, str]]] = {}
         """The directories and suffixes of the files that each replica had in its experiments."""
         self._servers: dict[str, ListeningProcess] = {}
-        self._first_start_seconds: dict[str, float] = {}
+        self.first_start_seconds: dict[str, float] = {}
 
     def record_first_start(self, replica: str, ports: Collection[int], seconds: float) -> None:
         """Remember the server of a replica that has just begun to listen."""
-        self._first_start_seconds[replica] = seconds
+        self.first_start_seconds[replica] = seconds
         inodes = {listener.inode for listener in self._network.listeners(replica) if listener.port in ports}
         if (child := self._children.get(replica)) and (server := find_server(child.pid, inodes)):
             self._servers[replica] = server
@@ -128,7 +128,7 @@ class RestartLines:
             newest = replica_processes.descendants(child.pid)[-1:]
             return any(listener.port in ports for pid in newest for listener in read_listeners(pid))
 
-        seconds = self._first_start_seconds.get(replica, 0.0) + _COMMAND_SECONDS
+        seconds = self.first_start_seconds.get(replica, 0.0) + _COMMAND_SECONDS
         try:
             wait_until(lambda: child.poll() is not None or is_listening(), seconds, poll_seconds=0.05)
             return not is_listening()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import PurePath
 
+from rashomon.harness.explore.real.failed_restart import failing_kinds
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.report.consistency import ConsistencyTable, TableBuilder
@@ -11,7 +12,8 @@ from rashomon.harness.report.fault_kinds import NO_FAULT, USUAL_KINDS, in_order,
 
 
 def columns_of(plan: Plan) -> list[str]:
-    return in_order([*USUAL_KINDS, *(kind for pattern in plan.pattern_names for kind in plan.kinds_of(pattern))])
+    planned = (kind for pattern in plan.pattern_names for kind in plan.kinds_of(pattern))
+    return in_order([*USUAL_KINDS, *planned, *failing_kinds(plan.subject.system)])
 
 
 def excluded_kinds(plan: Plan) -> dict[str, str]:
@@ -21,12 +23,15 @@ def excluded_kinds(plan: Plan) -> dict[str, str]:
     reasons = dict.fromkeys(USUAL_KINDS, "The search may not use such a fault. Add one to the campaign's `faults`.")
     for pattern, reason in plan.reason_by_skipped_pattern.items():
         reasons |= dict.fromkeys(plan.kinds_of(pattern), f"The search has skipped such faults: {reason}.")
-    return {kind: reason for kind, reason in reasons.items() if kind not in planned}
+    return {kind: reason for kind, reason in reasons.items() if kind not in planned} | failing_kinds(
+        plan.subject.system
+    )
 
 
 def table_of_search(state: SearchState, subject: int, system: str) -> ConsistencyTable | None:
     """Return the table of one system, or None if none of its runs has a workload that the table describes."""
     builder = TableBuilder(system, set(state.fault_kinds.get(subject, ())), state.excluded_kinds.get(subject, {}))
+    builder.unknown_kinds = state.unknown_kinds.get(subject, ())
     runs = [run for run in state.runs if run.subject == subject]
     if not any(run.guarantees for run in runs):
         return None

@@ -418,6 +418,8 @@ class SearchState(BaseModel):
     """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
     fault_kinds: dict[int, list[str]] = {}
     """The columns of each system's consistency report, including those that no run has reached."""
+    unknown_kinds: dict[int, list[str]] = {}
+    """For each system, the `excluded_kinds` whose open cells are `unknown`, because the replicas do not restart."""
     excluded_kinds: dict[int, dict[str, str]] = {}
     """The columns that no run will fill, each with the reason. Earlier versions did not store them."""
 

@@ -20,6 +20,7 @@ from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice
+from rashomon.harness.explore.real.failed_restart import why_no_restart
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, FAULTS_BETWEEN_REPLICAS, Faults
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
 from rashomon.harness.history.flow_trials import FLOWS, STEP_FAULTS
@@ -184,7 +185,8 @@ class Subject:
         return case
 
     def why_impossible(self, choice: RunChoice) -> str | None:
-        return why_impossible(self.campaign(choice))
+        failures = (why_no_restart(self.system, fault, options) for fault, options in choice.named_faults)
+        return next(filter(None, failures), None) or why_impossible(self.campaign(choice))
 
     def common_obstacle(self, faults: Faults) -> str | None:
         """Return a reason against one of the faults that has the same words for all faults which it rules out."""
@@ -306,6 +308,8 @@ class Subject:
         A campaign without `faults` allows the system's `survived_faults`, and the default faults that are not among
         them. If `options` has a `for_seconds` that is longer than the campaign's, it is shortened.
         """
+        if why_no_restart(self.system, fault, options):
+            return None
         declared = self.declared_options(fault)
         if "faults" not in self.entry and not declared:
             targets = {name: value for name, value in options.items() if name == "target"}

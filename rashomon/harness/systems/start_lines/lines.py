@@ -40,6 +40,7 @@ _SUBSTITUTION = re.compile(r"\$\(\([^()]*\)\)|\$\([^()]*\)|`[^`]*`")
 _OR_EXIT = re.compile(r"\|\| *exit\b *\d*")
 _WORD = re.compile(r"\b(?![a-f]+\b)[A-Za-z_]+\b")
 _PAUSE = re.compile(r"\s*sleep +(\d*\.?\d+)s?\s*(#.*)?")
+RESTART_ADVICE = "say what an operator does, with `after_each_start` or with the key `restart` of a replica's line"
 
 
 class StartLine(BaseModel):
@@ -130,10 +131,8 @@ class FailedRestart(BaseModel):
     def sentence(self) -> str:
         subject = "a replica does" if self.target == "one" else "the replicas do"
         occasion = "a restart" if self.target == "one" else "all were down"
-        return (
-            f"`init` has found that {subject} not return after {occasion} ({self.error}): add what an operator would do, as "
-            "`after_each_start` or as the `restart` of a line, and remove `failed_restart` from the description"
-        )
+        finding = f"`init` has found that {subject} not return after {occasion} ({self.error})"
+        return f"{finding}: {RESTART_ADVICE}, and remove `failed_restart`"
 
 
 def _check_lines(lines: list[StartLine]) -> list[StartLine]:

@@ -23,6 +23,8 @@ _MAX_COMMANDS = 60
 _COMPOSE_SUFFIXES = (".yml", ".yaml", ".json")
 _DOCUMENT_SUFFIXES = (".md", ".markdown", ".rst", ".adoc", ".html")
 _PROCESS_NAME = re.compile(r"[\w.-]+:(?!//)\s*")
+AFTER_EACH_START = "after each start"
+_LABEL = re.compile(rf"({AFTER_EACH_START}|restart +n\d+):\s*", re.IGNORECASE)
 _CONTINUATION = re.compile(r"\\[ \t]*$")
 _BACKGROUND = re.compile(r"(?<![&\\])\s*&$")
 _FINAL_CD = re.compile(r"""(?:&&|;)\s*(cd [^\s;&|()'"]+(?: *\|\| *exit *\d*)?)\s*(?:#.*)?$""")
@@ -47,6 +49,8 @@ class PastedLine(NamedTuple):
     command: str
     is_named: bool = False
     """Whether the line has a process name, as in a Procfile."""
+    label: str = ""
+    """`after each start`, or for example `restart n1`. A line with a label has no place in the order of the lines."""
 
 
 def has_start_lines(path: Path) -> bool:
@@ -73,16 +77,20 @@ def read_start_lines(path: Path) -> list[PastedLine]:
     named = 0
     for number, text in numbered:
         prompt, start = split_prompt(without_list_mark(text))
-        if is_transcript and prompt in ("", ">"):  # the output of the previous command
+        label = _LABEL.match(start)
+        if is_transcript and prompt in ("", ">") and not label:  # the output of the previous command
             continue
         if not start or start.startswith(("#", _FENCE)) or _HEADING.fullmatch(start):
             continue
-        name = _PROCESS_NAME.match(start)
+        name = label or _PROCESS_NAME.match(start)
         command = _complete(f"{path}:{number}", start[name.end() :] if name else start, numbered)
         if not command:
             raise BadInput(f"{path}:{number}: `{start}` has no command: {_ADVICE}")
         if has_typographic_dash(command):
             raise BadInput(f"{path}:{number}: {DASH_PROBLEM}")
+        if label:
+            lines.append(PastedLine(number, _BACKGROUND.sub("", command), label=" ".join(label[1].lower().split())))
+            continue
         if name:
             command = _with_port(command, named)
             named += 1
@@ -90,7 +98,7 @@ def read_start_lines(path: Path) -> list[PastedLine]:
         if len(lines) > _MAX_COMMANDS:
             raise BadInput(f"{path} has more than {_MAX_COMMANDS} commands: {_ADVICE}")
     lines = list(_without_job_control(lines))
-    if not lines:
+    if all(line.label for line in lines):
         raise BadInput(f"{path} has no command: write one line for each replica, such as `./server --port 8001`")
     return _with_own_path(path, lines)
 

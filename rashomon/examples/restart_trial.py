@@ -1,0 +1,272 @@
+"""Restarts the replicas of an idle cluster of start lines, and finds out what an operator has to do if they do not return.
+
+The client is the one that runs will use. A cluster has returned when it serves as much as before the stop. Whether it has
+kept its data is left to the runs.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+from itertools import count, islice, pairwise
+from typing import Any, Literal, NamedTuple
+
+from rashomon.examples.restart_advice import Remedy, possible_remedies
+from rashomon.faults.cluster import ClusterError
+from rashomon.faults.parallel import in_parallel
+from rashomon.faults.restarts import MAX_STOP_SECONDS
+from rashomon.harness.clusters.kinds import make_cluster
+from rashomon.harness.clusters.start_lines.host import LineProcesses
+from rashomon.harness.systems.client import RequestId
+from rashomon.harness.systems.death import first_error_of, last_line
+from rashomon.harness.systems.description import Description
+from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.start_lines.lines import FailedRestart, replica_lines
+from rashomon.harness.systems.start_lines.system import StartLinesSystem
+from rashomon.node.protocol import Outcome
+
+Fault = Literal["restart", "kill"]
+
+_TIMEOUT_SECONDS = 3.0
+_PAUSE_SECONDS = 0.2
+_SETTLE_SECONDS = 2.0
+"""How long a new cluster gets to improve, unless every replica returns the latest write."""
+_SLOW_FACTOR = 4
+"""How many times `ready_seconds` the trial waits for a replica that does not listen yet."""
+_MAX_REMEDIES = 3
+_MIN_GAIN_SECONDS = 3.0
+"""The time that starting replicas together must promise to save, to be worth a trial."""
+_FIRST_VALUE = 4_712_001
+
+
+@dataclass
+class RestartReport:
+    stop_seconds: float = 0.0
+    """The longest time that a replica has taken to exit."""
+    has_killed: bool = False
+    """Whether a replica did not exit in time."""
+    seconds_by_target: dict[str, float] = field(default_factory=dict)
+    """How long the cluster took to serve again after the start of `one` replica, and of `all`. A failure has no entry."""
+    write_error: str = ""
+    """Why no write succeeded even before the stops, so that the replicas only had to respond."""
+    failure: FailedRestart | None = None
+    remedy: Remedy | None = None
+    """What makes the replicas return. It has been tried."""
+    can_start_together: bool = False
+
+
+class _Service(NamedTuple):
+    """How much a cluster serves. Replicas are only counted, because they may change their roles."""
+
+    responding: int = 0
+    takes_writes: bool = False
+    readers: int = 0
+    current_readers: int = 0
+    """The replicas that return a value which was just written."""
+
+    def covers(self, other: _Service) -> bool:
+        return all(own >= needed for own, needed in zip(self, other, strict=True))
+
+
+class _NotServing(Exception):
+    def __init__(self, error: str, exits: bool) -> None:
+        self.error = redact(error) or "no error message"
+        self.exits = exits
+
+
+def try_restarts(system: type[StartLinesSystem], say: Callable[[str], None]) -> RestartReport:
+    """Stop one replica cleanly and start it again, and then all. Raises `ClusterError` if the cluster does not start."""
+    report = RestartReport()
+    with _started(system, system.description, report) as trial:
+        report.write_error = "" if trial.healthy.takes_writes else trial.write_error
+        report.failure = trial.first_failure("restart")
+        if report.failure:
+            say("The cluster does not serve again. Trying what an operator might do ...")
+            report.remedy = trial.find_remedy(report.failure)
+    if report.failure and report.remedy and report.remedy.step:  # a replica needs its step however it was stopped
+        report.failure = report.failure.model_copy(update={"after": ["restart", "kill"], "target": "one"})
+    elif report.failure:
+        say("Trying whether the same happens after a kill ...")
+        with _started(system, system.description, RestartReport()) as trial:
+            after_kill = trial.first_failure("kill")
+        if after_kill and after_kill.target == report.failure.target and report.failure.is_in(after_kill.error):
+            report.failure = report.failure.model_copy(update={"after": ["restart", "kill"]})
+    elif delays := _delays_in_reverse(system.description, trial.start_seconds):
+        say("Trying whether the replicas can start at the same time ...")
+        report.can_start_together = _can_start_together(system, delays, trial.healthy)
+    return report
+
+
+def _delays_in_reverse(description: Description, start_seconds: dict[str, float]) -> dict[int, float]:
+    """Return delays by the index of a line with which replicas that start together listen in reverse order.
+
+    The result is empty if little time can be saved.
+    """
+    lines = description.start
+    replica_by_index = {index: replica for replica, index in replica_lines(lines).items()}
+    commands = [index for index, line in enumerate(lines) if line.ports or not line.is_shell_setting]
+    delays: dict[int, float] = {}
+    gain_seconds = 0.0
+    for index, following in reversed(list(pairwise(commands))):
+        if index in replica_by_index and following in replica_by_index:
+            seconds = [start_seconds[replica_by_index[line]] for line in (index, following)]
+            delays[index] = delays.get(following, 0.0) + max(seconds[1] - seconds[0], 0.0) + 1.0 + seconds[1] / 4
+            gain_seconds += min(seconds)
+    return delays if gain_seconds >= _MIN_GAIN_SECONDS else {}
+
+
+def _can_start_together(system: type[StartLinesSystem], delays: dict[int, float], healthy: _Service) -> bool:
+    """Try the order that is least likely to work, so that no run depends on the outcome of a race."""
+    lines = [
+        line.model_copy(update={"run": f"sleep {delays[index]:.1f}\n{line.run}"}) if index in delays else line
+        for index, line in enumerate(system.description.start)
+    ]
+    description = system.description.model_copy(update={"start": lines, "start_together": True})
+    try:
+        with _started(system, description, RestartReport(), healthy):
+            return healthy.takes_writes
+    except (ClusterError, _NotServing):
+        return False
+
+
+@contextmanager
+def _started(
+    system: type[StartLinesSystem], description: Description, report: RestartReport, required: _Service | None = None
+) -> Iterator[_Trial]:
+    trial = _Trial(type(system.__name__, (system,), {"description": description}), report)
+    with trial.cluster:
+        trial.cluster.begin_run("restart-trial", seed=0)
+        trial.await_formation(required)
+        yield trial
+
+
+class _Trial:
+    """One cluster. Its `system` is a private class, because remedies change the description."""
+
+    def __init__(self, system: type[StartLinesSystem], report: RestartReport) -> None:
+        self.healthy = _Service()
+        self.write_error = ""
+        self._system = system
+        self._report = report
+        self._numbers = count(_FIRST_VALUE)
+        self._errors: dict[str, str] = {}
+        """The latest error of each replica that does not serve."""
+        self.cluster = make_cluster("local", len(replica_lines(system.description.start)), system())
+
+    @property
+    def start_seconds(self) -> dict[str, float]:
+        assert isinstance(self.cluster.host, LineProcesses)
+        return self.cluster.host.first_start_seconds
+
+    def await_formation(self, required: _Service | None) -> None:
+        """Find out how much the new cluster serves, or else wait for the `required` service."""
+        if required:
+            self._await(required, self.cluster.replicas, {})
+            return
+        replicas = len(self.cluster.replicas)
+        deadline = time.monotonic() + self.cluster.ready_seconds
+        while self.healthy.current_readers < replicas and time.monotonic() < deadline:
+            service = self._probe()
+            if service != self.healthy and service.covers(self.healthy):
+                self.healthy = service
+                deadline = time.monotonic() + _SETTLE_SECONDS if service.takes_writes else deadline
+            time.sleep(_PAUSE_SECONDS)
+
+    def first_failure(self, fault: Fault, is_remedy: bool = False) -> FailedRestart | None:
+        """Restart the first replica and then all. After a remedy, they must also replicate as before."""
+        replicas = self.cluster.replicas
+        required = self.healthy if is_remedy else self.healthy._replace(current_readers=0)
+        targets: dict[Literal["one", "all"], Sequence[str]] = {"one": replicas[:1], "all": replicas}
+        if len(replicas) == 1:
+            del targets["all"]
+        elif is_remedy and "one" in self._report.seconds_by_target:  # the others are not running
+            targets = {"all": replicas, "one": replicas[:1]}
+        for target, names in targets.items():
+            try:
+                seconds = self._restart(fault, names, required)
+            except _NotServing as failure:
+                return FailedRestart(after=[fault], target=target, exits=failure.exits, error=failure.error)
+            if not is_remedy:
+                self._report.seconds_by_target[target] = seconds
+        return None
+
+    def find_remedy(self, failure: FailedRestart) -> Remedy | None:
+        original = self._system.description
+        directories = {replica: self.cluster.host.paths(replica)[1] for replica in self.cluster.replicas}
+        for remedy in islice(possible_remedies(original, failure, directories), _MAX_REMEDIES):
+            self._system.description = remedy.applied_to(original)
+            if self.first_failure("restart", is_remedy=True) is None:
+                return remedy
+        return None
+
+    def _restart(self, fault: Fault, replicas: Sequence[str], required: _Service) -> float:
+        """Return the seconds from the start of the replicas to the `required` service. Raises `_NotServing`."""
+        cluster = self.cluster
+        if fault == "restart":
+            for shutdown in filter(
+                None, in_parallel(lambda name: cluster.stop(name, "SIGTERM", MAX_STOP_SECONDS), replicas)
+            ):
+                self._report.stop_seconds = max(self._report.stop_seconds, shutdown.shutdown_seconds)
+                self._report.has_killed |= shutdown.was_killed
+        in_parallel(cluster.kill, replicas)
+        log_sizes = cluster.log_sizes()
+        began = time.monotonic()
+        try:
+            cluster.change_together(cluster.restart, replicas)
+        except ClusterError as error:
+            raise _NotServing(
+                self._logged_error(error.replica or replicas[0], log_sizes) or str(error), exits=True
+            ) from None
+        self._await(required, replicas, log_sizes)
+        return time.monotonic() - began
+
+    def _await(self, required: _Service, started: Sequence[str], log_sizes: dict[str, int]) -> None:
+        cluster = self.cluster
+        began = time.monotonic()
+        deadline = began + cluster.ready_seconds
+        while not self._probe().covers(required):
+            for replica in cluster.replicas:
+                if cluster.state(replica) == "down":
+                    raise _NotServing(self._logged_error(replica, log_sizes), exits=True)
+            if time.monotonic() > deadline:
+                errors = (self._errors[replica] for replica in (*started, *cluster.replicas) if replica in self._errors)
+                raise _NotServing(next(errors, self.write_error), exits=False)
+            if not all(map(cluster.host.listening_ports, started)):
+                deadline = min(time.monotonic() + cluster.ready_seconds, began + _SLOW_FACTOR * cluster.ready_seconds)
+            time.sleep(_PAUSE_SECONDS)
+
+    def _logged_error(self, replica: str, log_sizes: dict[str, int]) -> str:
+        with self.cluster.host.log_file(replica).open("rb") as file:
+            file.seek(log_sizes.get(replica, 0))
+            log = redact(file.read().decode("utf-8", "replace"))
+        return first_error_of(log) or last_line(log)
+
+    def _probe(self) -> _Service:
+        """Send a write to each replica, and let each read one that has succeeded. A queue gets no reads."""
+        replicas = self.cluster.replicas
+        f = "write" if "write" in (self._system.methods or ["write"]) else "enqueue"
+        writes = [
+            {"f": f, "key": f"k{value % 100_000}.0", "value": value} for value in islice(self._numbers, len(replicas))
+        ]
+        outcomes = in_parallel(lambda pair: self._send(*pair), list(zip(replicas, writes, strict=True)))
+        written = [write for write, outcome in zip(writes, outcomes, strict=True) if outcome.type == "ok"]
+        self.write_error = redact(outcomes[0].error or "")
+        current = 0
+        if written and f == "write":
+            read = {"f": "read", "key": written[0]["key"], "value": None}
+            outcomes = in_parallel(lambda replica: self._send(replica, read), replicas)
+            current = sum(outcome.result == written[0]["value"] for outcome in outcomes)
+        self._errors = {
+            replica: outcome.error or ""
+            for replica, outcome in zip(replicas, outcomes, strict=True)
+            if outcome.type != "ok"
+        }
+        responding = sum(status is not None for status in in_parallel(self.cluster.status, replicas))
+        readers = len(replicas) - len(self._errors)
+        return _Service(responding, bool(written), readers, current if f == "write" else readers)
+
+    def _send(self, replica: str, operation: dict[str, Any]) -> Outcome:
+        with closing(self.cluster.connect(_TIMEOUT_SECONDS)) as connections:
+            return connections.send(replica, operation, RequestId("restart trial", next(self._numbers)))

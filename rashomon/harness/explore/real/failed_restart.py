@@ -1,0 +1,29 @@
+"""Keeps the faults out of a search after which `rashomon init` has seen that the replicas do not return."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.report.fault_kinds import CRASH, POWER_LOSS, RESTART
+from rashomon.harness.systems.start_lines.system import StartLinesSystem
+from rashomon.harness.systems.system import System
+
+
+def why_no_restart(system: System, fault: str, options: Mapping[str, Any]) -> str | None:
+    """Return the description's `failed_restart` as a sentence, if this fault would cause it."""
+    if not isinstance(system, StartLinesSystem) or (failure := system.description.failed_restart) is None:
+        return None
+    traits = recorded_fault_traits(fault)
+    if traits.category != RESTART and traits.target_state != "down":
+        return None
+    stops_all = options.get("target") == "all" and not options.get("rolling")
+    return failure.sentence if failure.follows("restart" if traits.category == RESTART else "kill", stops_all) else None
+
+
+def failing_kinds(system: System) -> dict[str, str]:
+    """Return the columns of the consistency report that `failed_restart` leaves open, each with the reason."""
+    fault_by_kind = {CRASH: "kill", POWER_LOSS: "kill", RESTART: "restart"}
+    reasons = {kind: why_no_restart(system, fault, {"target": "all"}) for kind, fault in fault_by_kind.items()}
+    return {kind: f"{reason}." for kind, reason in reasons.items() if reason}

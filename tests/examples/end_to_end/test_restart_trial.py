@@ -1,0 +1,60 @@
+"""The trial of restarts in `rashomon init`, on stores that need an operator."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from rashomon.cli.new_system.restarts import check_restarts
+from rashomon.examples import restart_trial
+from rashomon.harness.systems.description import Description
+from rashomon.harness.systems.external_loader import load_external_system
+from tests.support.start_lines import describe_operated_store
+from tests.support.wired import require_networks
+
+
+def tried(project: Path, *lines: str, **keys: Any) -> tuple[list[str], Description]:
+    require_networks()
+    path = describe_operated_store(project, *lines, **keys)
+    sentences = check_restarts(path, Path("start.txt"), {})
+    return sentences, load_external_system(str(path)).description
+
+
+@pytest.mark.slow
+def test_an_option_that_founds_the_cluster_is_left_out_of_restarts(tmp_path: Path) -> None:
+    sentences, description = tried(tmp_path, "8001 one --bootstrap")
+    assert "After a clean restart of n1, a replica exits: error: cannot bootstrap an existing cluster" in sentences
+    assert "  restart n1: ./store 8001 one" in sentences
+    assert description.failed_restart and description.failed_restart.after == ["restart", "kill"]
+
+
+@pytest.mark.long
+def test_a_replica_that_listens_but_does_not_serve_gets_its_step(tmp_path: Path) -> None:
+    lines = ["8001 one --sealed", "8002 two --sealed", "true", "./unseal 8001", "./unseal 8002"]
+    sentences, description = tried(tmp_path, *lines, ready_seconds=5)
+    assert "  after each start: ./unseal $PORT" in sentences
+    assert description.failed_restart and "the store is sealed" in description.failed_restart.error
+
+
+@pytest.mark.long
+def test_a_failure_that_needs_a_kill_is_left_to_the_runs(tmp_path: Path) -> None:
+    sentences, description = tried(tmp_path, "8001 one --lock", "8002 two --lock")
+    assert description.failed_restart is None and not description.start_together
+    assert len(sentences) == 1 and sentences[0].startswith("A clean stop takes")
+
+
+@pytest.mark.long
+def test_a_slow_restart_raises_ready_seconds(tmp_path: Path) -> None:
+    _, description = tried(tmp_path, "8001 one --recovery 6", ready_seconds=5)
+    assert description.failed_restart is None and description.ready_seconds >= 18
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("second", "can_start_together"), [("8002 two", True), ("8002 two --needs 8001", False)])
+def test_replicas_start_together_only_if_their_order_does_not_matter(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, second: str, can_start_together: bool
+) -> None:
+    monkeypatch.setattr(restart_trial, "_MIN_GAIN_SECONDS", 0)
+    assert tried(tmp_path, "8001 one", second)[1].start_together == can_start_together
