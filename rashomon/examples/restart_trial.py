@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from itertools import count, islice, pairwise
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from rashomon.examples.restart_advice import Remedy, possible_remedies
 from rashomon.faults.cluster import ClusterError
@@ -25,6 +25,8 @@ from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.lines import FailedRestart, replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
+from rashomon.harness.text import shorten
+from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 Fault = Literal["restart", "kill"]
@@ -38,6 +40,7 @@ _SLOW_FACTOR = 4
 _MAX_REMEDIES = 3
 _MIN_GAIN_SECONDS = 3.0
 """The time that starting replicas together must promise to save, to be worth a trial."""
+_MAX_ERROR_CHARACTERS = 300
 _FIRST_VALUE = 4_712_001
 
 
@@ -72,7 +75,7 @@ class _Service(NamedTuple):
 
 class _NotServing(Exception):
     def __init__(self, error: str, exits: bool) -> None:
-        self.error = redact(error) or "no error message"
+        self.error = shorten(" ".join(redact(error).split()), _MAX_ERROR_CHARACTERS) or "no error message"
         self.exits = exits
 
 
@@ -248,14 +251,14 @@ class _Trial:
         replicas = self.cluster.replicas
         f = "write" if "write" in (self._system.methods or ["write"]) else "enqueue"
         writes = [
-            {"f": f, "key": f"k{value % 100_000}.0", "value": value} for value in islice(self._numbers, len(replicas))
+            Operation(f=f, key=f"k{value % 100_000}.0", value=value) for value in islice(self._numbers, len(replicas))
         ]
         outcomes = in_parallel(lambda pair: self._send(*pair), list(zip(replicas, writes, strict=True)))
         written = [write for write, outcome in zip(writes, outcomes, strict=True) if outcome.type == "ok"]
-        self.write_error = redact(outcomes[0].error or "")
+        self.write_error = redact(outcomes[0].error or "").strip()
         current = 0
         if written and f == "write":
-            read = {"f": "read", "key": written[0]["key"], "value": None}
+            read = Operation(f="read", key=written[0]["key"], value=None)
             outcomes = in_parallel(lambda replica: self._send(replica, read), replicas)
             current = sum(outcome.result == written[0]["value"] for outcome in outcomes)
         self._errors = {
@@ -267,6 +270,6 @@ class _Trial:
         readers = len(replicas) - len(self._errors)
         return _Service(responding, bool(written), readers, current if f == "write" else readers)
 
-    def _send(self, replica: str, operation: dict[str, Any]) -> Outcome:
+    def _send(self, replica: str, operation: Operation) -> Outcome:
         with closing(self.cluster.connect(_TIMEOUT_SECONDS)) as connections:
             return connections.send(replica, operation, RequestId("restart trial", next(self._numbers)))
