@@ -33,7 +33,7 @@ from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
 from rashomon.harness.clusters.start_lines.client_files import give_clients_private_files
 from rashomon.harness.clusters.start_lines.host import LineProcesses
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.order import OrderedReplicas
+from rashomon.harness.clusters.start_lines.operator_steps import OperatedReplicas
 from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
@@ -90,7 +90,7 @@ def start_lines(replicas: int, system: System, detached: bool = False) -> RealCl
     children = Children(system, replicas, detached)
     network = SharedLocalhost(ports_by_replica(description.start), children, system.project, description.data_paths)
     give_clients_private_files(network, children, system, description.data_paths)
-    in_order = partial(OrderedReplicas, network=network)
+    in_order = partial(OperatedReplicas, network=network)
     return RealCluster(LineProcesses(children, network), network, system, replicas, replica_set=in_order)
 
 

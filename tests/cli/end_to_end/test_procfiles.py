@@ -7,6 +7,7 @@ import os
 import shutil
 import sys
 import tempfile
+import time
 from pathlib import Path
 from typing import Any
 
@@ -115,6 +116,12 @@ def test_a_step_that_needs_the_files_of_a_replica_gets_them(project: Path, monke
     monkeypatch.setattr(discovery, "_REPEAT_SECONDS", 0.0)
     found = discover(project, "./store 8001 one", "./store 8002 two", "test -s two/pid")
     assert [line.files_of for line in found.lines] == ["", "", "n2"]
+
+
+def test_a_step_that_waits_for_a_slow_election_is_repeated(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(discovery, "_REPEAT_SECONDS", 0.0)
+    step = f"test $(date +%s) -gt {time.time() + 5:.0f}"
+    assert discover(project, "./store 8001 one", step).lines[-1].model_dump(exclude_defaults=True) == {"run": step}
 
 
 def test_a_cd_that_fails_begins_in_a_new_terminal(project: Path) -> None:

@@ -6,7 +6,7 @@ client_files.py    the private files of client commands, also with replicas that
 placeholders.py    finds the directories that a view copies, so that they can be renamed without root
 host.py            the replicas' processes
 order.py           starts the replicas and runs the steps, in the order of the lines
-start_step.py      the step that follows each start of a replica
+operator_steps.py  the step after each start, and restarts that are known to fail
 restart_lines.py   the line with which a replica restarts; `cleanups.py` finds the commands that it leaves out
 servers.py         finds the process that listens, and whether a launcher has started it
 discovery.py       finds out by experiment which lines are replicas, and on which ports they listen

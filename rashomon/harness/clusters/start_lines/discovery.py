@@ -27,7 +27,7 @@ from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.start_lines import erlang
 from rashomon.harness.clusters.start_lines.data_paths import ChangedPaths, paths_to_hide
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.start_step import RETRY_SECONDS
+from rashomon.harness.clusters.start_lines.order import RETRY_SECONDS
 from rashomon.harness.clusters.start_lines.trial_input import TrialInput
 from rashomon.harness.clusters.start_lines.views import STEPS
 from rashomon.harness.clusters.start_lines.whole_clusters import SeveralServers, has_listening_child, line_of_server
@@ -52,6 +52,7 @@ _BUSY_LINE_SECONDS = 120.0
 _READY_FACTOR = 3
 """How much slower than in the trial a line may be in a run."""
 _REPEAT_SECONDS = 10.0
+"""How long a line must fail before it is tried with the files of the replicas."""
 _IDLE_SECONDS = 3.0
 """A line that uses no CPU time for this long is taken to wait for something."""
 _IDLE_CPU_SECONDS = 0.1
@@ -237,15 +238,22 @@ class _Trial:
         self.lines.append(StartLine(run=pasted.command))
         began = time.monotonic()
         waited_seconds = 0.0
+        has_tried_files = False
         while code := self._start_last_line(replica, pasted):
-            if not self._pasted_by_replica or self._hint(replica, code):
+            if (
+                not self._pasted_by_replica
+                or self._hint(replica, code)
+                or (has_tried_files and waited_seconds > _LINE_SECONDS)
+            ):
                 raise self._error_after_exit(replica, pasted)
-            if waited_seconds > _REPEAT_SECONDS:
-                self._keep_as_step_of_replica(replica, pasted)
-                return
+            if waited_seconds > _REPEAT_SECONDS and not has_tried_files:
+                if self._keep_as_step_of_replica(replica, pasted):
+                    return
+                has_tried_files = True
             self._discard(replica)
             time.sleep(RETRY_SECONDS)
             waited_seconds = time.monotonic() - began
+        self.longest_seconds = max(self.longest_seconds, waited_seconds)
         if code == 0:
             self._keep_as_step(replica)
             return
@@ -317,9 +325,8 @@ class _Trial:
         (self._children.directory / name).rename(steps)
         self._discard(name)
 
-    def _keep_as_step_of_replica(self, name: str, pasted: PastedLine) -> None:
-        """Try a line that keeps failing with the files of each running replica. It may need a socket or a database file."""
-        error = self._error_after_exit(name, pasted)
+    def _keep_as_step_of_replica(self, name: str, pasted: PastedLine) -> bool:
+        """Return whether a line that keeps failing works with the files of a replica, such as a socket or a database file."""
         for replica in self._pasted_by_replica:
             self.lines[-1] = StartLine(run=pasted.command, files_of=replica)
             try:
@@ -328,11 +335,12 @@ class _Trial:
                 break
             if code == 0:
                 self._discard(name)
-                return
+                return True
             if code is None:
                 advice = "replicas do not see each other's files, so let an earlier step create what it needs"
                 self._fail(name, pasted, f"starts only with the files of {replica}: {advice}")
-        raise error
+        self.lines[-1] = StartLine(run=pasted.command)
+        return False
 
     def _discard(self, name: str) -> None:
         """Stop the newest line, and remove its files and its log."""

@@ -1,4 +1,4 @@
-"""Starts the replicas of start lines one after the other, and runs the steps of the set-up between them.
+"""Starts the replicas of start lines in their order, and runs the steps of the set-up between them.
 
 Replicas that restart together keep that order, and the pauses between their lines. Other steps are not repeated. The next
 line starts when the earlier replicas listen, or seem to wait for it.
@@ -7,9 +7,8 @@ line starts when the earlier replicas listen, or seem to wait for it.
 from __future__ import annotations
 
 import shutil
-import threading
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing, nullcontext
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -17,23 +16,22 @@ from typing import NamedTuple
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
-from rashomon.faults.restarts import Shutdown
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.clusters.hosts.host import Host
-from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.start_lines.host import LineProcesses
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.start_step import RETRY_SECONDS, StartStep
 from rashomon.harness.clusters.waiting import wait_until
-from rashomon.harness.systems.death import Death, last_lines
+from rashomon.harness.systems.death import last_lines
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.redact import redact
-from rashomon.harness.systems.start_lines.lines import RESTART_ADVICE, StartLine, replica_lines
+from rashomon.harness.systems.start_lines.lines import StartLine, replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem, hint_for_failed_line
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import shorten
 
+RETRY_SECONDS = 0.5
+"""The pause before a failed step is repeated. A step such as a join fails until the replicas before it are ready."""
 _IDLE_SECONDS = 2.0
 _IDLE_CPU_SECONDS = 0.1
 """A restarted replica that uses less CPU time in `_IDLE_SECONDS`, and is later than at its first start, is taken to wait for
@@ -64,15 +62,6 @@ class OrderedReplicas(ReplicaSet):
         self._predecessors: dict[str, list[str]] = {}
         """For each replica whose restart is in progress, the earlier replicas that restart together with it."""
         self._work: dict[str, _Work] = {}
-        self._start_steps: dict[str, StartStep] = {}
-        self._steps_lock = threading.Lock()
-        """Held while a step is spawned. The first one creates the files that all steps share."""
-        self._stop_lock = threading.Lock()
-        self._stopped_cleanly: set[str] = set()
-        self._has_known_failure = False
-        """Whether there has been a restart after which the description expects its `failed_restart`."""
-        description = self._lines_system.description
-        self.has_operator_steps = bool(description.after_each_start or description.failed_restart)
 
     @property
     def _lines_system(self) -> StartLinesSystem:
@@ -81,7 +70,6 @@ class OrderedReplicas(ReplicaSet):
 
     def start_all(self, places: Mapping[str, Place]) -> None:
         self.prepare_start(places)
-        self._has_known_failure = False
         lines = self._lines_system.description.start
         replica_by_index = {index: replica for replica, index in replica_lines(lines).items()}
         if any(line.shared_ports for line in lines):
@@ -98,11 +86,6 @@ class OrderedReplicas(ReplicaSet):
                 self._network.start_shared_service(line.shared_ports, programs_in, self.ready_seconds)
             elif line.is_step:
                 self._run_step(index, may_repeat=index > min(replica_by_index))
-        for replica in self.names:
-            self._begin_start_step(replica)
-        self._wait(lambda: not any(map(self.unfinished_step, self.names)), self.ready_seconds)
-        for problem in filter(None, map(self.unfinished_step, self.names)):
-            raise ClusterError(problem)
 
     def _group_of(self, replica: str) -> int:
         """Return a number that is the same for the replicas that start together, and grows with their order."""
@@ -181,50 +164,10 @@ class OrderedReplicas(ReplicaSet):
                 self.kill(replica)
         wait_until(lambda: not is_early(), self.ready_seconds)
 
-    def stop(self, replica: str, number: int, timeout_seconds: float) -> Shutdown | None:
-        """Stop a replica. With `restart` commands, replicas stop in turn, so that the last one knows that it is the last."""
-        takes_turns = any(line.restart for line in self._lines_system.description.start)
-        with self._stop_lock if takes_turns else nullcontext():
-            shutdown = super().stop(replica, number, timeout_seconds)
-        if shutdown and not shutdown.was_killed:
-            self._stopped_cleanly.add(replica)
-        return shutdown
-
     def _start_again(self, replica: str) -> None:
-        fault = "restart" if replica in self._stopped_cleanly else "kill"
-        self._stopped_cleanly.discard(replica)
-        if failure := self._lines_system.description.failed_restart:
-            self._has_known_failure |= failure.follows(fault, all(self.state(name) == "down" for name in self.names))
         seconds = self._line_host.first_start_seconds.get(replica, 0.0) + _IDLE_SECONDS
         self._work[replica] = _Work(timing.monotonic() + seconds, 0.0)
         super()._start_again(replica)
-        self._begin_start_step(replica)
-
-    def _death_of(self, replica: str) -> Death | None:
-        death = super()._death_of(replica)
-        failure = self._lines_system.description.failed_restart
-        if death and failure and self._has_known_failure and failure.is_in(self.host.end_of_log(replica)):
-            return death._replace(doubt=failure.sentence)
-        return death
-
-    def deaths(self) -> list[Death]:
-        def with_hint(death: Death) -> Death:
-            is_failed_restart = death.replica in self._restart_doubts and not (death.doubt or death.by_fault)
-            return (
-                death._replace(reason=f"{death.reason}\nIf that is by design, {RESTART_ADVICE}")
-                if is_failed_restart
-                else death
-            )
-
-        return list(map(with_hint, super().deaths()))
-
-    def hint_for_stall(self) -> str:
-        has_restarted = any(place.start > 1 for place in self.places.values())
-        return f"if a restarted replica needs help by design, {RESTART_ADVICE}" if has_restarted else ""
-
-    def known_failure(self) -> str:
-        failure = self._lines_system.description.failed_restart
-        return failure.sentence if failure and self._has_known_failure and not failure.exits else ""
 
     def _doubt_about_restart(self, replica: str) -> str | None:
         predecessors = self._predecessors.pop(replica, [])
@@ -247,37 +190,6 @@ class OrderedReplicas(ReplicaSet):
     def _is_listening(self, replica: str) -> bool:
         ports = self._lines_system.line_of(replica).ports
         return any(listener.port in ports for listener in self._network.listeners(replica))
-
-    # The step after each start
-
-    def _begin_start_step(self, replica: str) -> None:
-        def start() -> ScriptProcess:
-            with self._steps_lock:
-                return self.host.start_script(f"after-start-{replica}", place, system.programs_after_start(place))
-
-        system = self._lines_system
-        place = self.places[replica]
-        self._cancel_start_step(replica)
-        if system.description.after_each_start:
-            self._start_steps[replica] = StartStep(partial(self._is_listening, replica), start)
-
-    def _cancel_start_step(self, replica: str) -> None:
-        if step := self._start_steps.pop(replica, None):
-            step.cancel()
-
-    def unfinished_step(self, replica: str) -> str:
-        step = self._start_steps.get(replica)
-        problem = step.problem if step and self.state(replica) == "up" else ""
-        return problem and f"`after_each_start` of {self.system.title_for_people}, for {replica}, {problem}"
-
-    def kill(self, replica: str) -> None:
-        super().kill(replica)
-        self._cancel_start_step(replica)
-
-    def expect_shutdown(self) -> None:
-        super().expect_shutdown()
-        for replica in self.names:
-            self._cancel_start_step(replica)
 
     # The first start
 
