@@ -55,13 +55,16 @@ STARTS: dict[str, dict[str, Any]] = {
     "addresses": {"addresses": ["db1"]},
     "start": {
         "start": [
-            {"run": "server", "ports": [80]},
+            {"run": "server", "ports": [80], "restart": "server --join"},
             {"run": "join", "files_of": "n1"},
             {"run": "registry", "shared_ports": [90]},
         ],
         "data_paths": ["data"],
         "env_file": "variables",
         "open_input": True,
+        "after_each_start": "unseal",
+        "start_together": True,
+        "failed_restart": {"after": ["kill"], "target": "one", "exits": True, "error": "sealed"},
     },
 }
 OPERATIONS = {"role": {"request": "GET /role", "result": ""}, "read": {"request": "GET /{key}", "result": ""}}
@@ -279,9 +282,11 @@ def observe(system: ExternalSystem) -> list[object]:
     if description.compose:
         seen.append(Services(1, SimpleNamespace(record=SimpleNamespace(name="", data=Path())), system).allowed_hosts)
     if description.start:
-        network = make_cluster("local", 1, system).network
-        seen += [network._ports_by_replica, network._data_paths]
+        cluster = make_cluster("local", 1, system)
+        seen += [cluster.network._ports_by_replica, cluster.network._data_paths]
         places = {"n1": Place("n1", "", 0, 0, Path("n"))}
+        seen += [system.programs_after_start(places["n1"]), description.start_together, cluster._replicas._failure]
+        seen.append(cluster.host._programs_at(Place("n1", "", 0, 0, Path("n"), start=2), system))
         seen += [
             (system.programs_of_step(index, places), line.shared_ports)
             for index, line in enumerate(description.start)
