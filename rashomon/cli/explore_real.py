@@ -260,8 +260,14 @@ def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
 
 def _describe_doubts(search: Search) -> Iterator[str]:
     for number, run in enumerate(search.state.runs, 1):
+        plan = " The next invocation repeats it alone." if run.due_repeat else ""
         if anomalies := ", ".join(dict.fromkeys(damage.anomaly for damage in run.doubted)):
-            yield f"Not confirmed: run {number} showed {anomalies} only next to other clusters. See {run.folder}"
+            yield f"Not confirmed: run {number} showed {anomalies} only next to other clusters.{plan} See {run.folder}"
+        elif plan:
+            doubt = (
+                "may have suffered from the load" if run.set_aside == "postponed" else "did not wait for missing data"
+            )
+            yield f"Not confirmed: run {number} {doubt}.{plan} See {run.folder}"
 
 
 def _json_fields(search: Search) -> dict[str, Any]:

@@ -46,7 +46,7 @@ from rashomon.harness.explore.real.outcomes import after_announcement, crash_in_
 from rashomon.harness.explore.real.pattern_search import with_verdict
 from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 from rashomon.harness.explore.real.resume import save_state
-from rashomon.harness.explore.real.schedule import is_ending
+from rashomon.harness.explore.real.schedule import is_ballast_due, is_ending
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -131,7 +131,8 @@ class SearchRunner:
         or 0.
 
         However short the time is, one run is executed, so that earlier invocations never decide the verdict alone.
-        A run that is in progress at the time limit is allowed to finish. The runs of flows share the time, and end with it.
+        A run that is in progress at the time limit is allowed to finish, and one doubt is settled afterwards. The runs of flows
+        share the time, and end with it.
         """
         state = self.search.state
         save_state(self.directory, state, self.search.subjects)
@@ -151,6 +152,7 @@ class SearchRunner:
                 else:
                     self._run_alone(trial)
         self.search.patterns.give_back([*self._interrupted, *self.search.confirmations.pending])
+        self.search.confirmations.postpone()
         save_state(self.directory, state, self.search.subjects)
         if self._worker_error and not self.interrupt.is_set():
             raise self._worker_error
@@ -190,14 +192,19 @@ class SearchRunner:
             return None
         started = self._new_runs + len(running)
         is_used_up = (started and self._seconds_left <= 0) or started >= (self.budget.runs or math.inf)
-        if is_used_up and not self.search.confirmations.pending:
-            return None
+        if is_used_up:
+            return self.search.confirmations.after_budget()
         return self.search.next_trial(
             running,
             is_budget_ending=self._is_budget_ending(started),
             fits_opening=self._fits_opening,
             seconds_left=self._seconds_left,
+            needs_ballast=self._fits_opening and is_ballast_due(self._used_minutes, self.budget.minutes),
         )
+
+    @property
+    def _used_minutes(self) -> float:
+        return (self.budget.minutes or 0) - self._seconds_left / 60
 
     @property
     def _fits_opening(self) -> bool:
@@ -205,9 +212,7 @@ class SearchRunner:
         return has_enough_runs and (self.budget.minutes or math.inf) >= _OPENING_MINUTES
 
     def _is_budget_ending(self, started: int) -> bool:
-        minutes = self.budget.minutes
-        has_little_time = minutes is not None and is_ending(minutes - self._seconds_left / 60, minutes)
-        return has_little_time or is_ending(started, self.budget.runs)
+        return is_ending(self._used_minutes, self.budget.minutes) or is_ending(started, self.budget.runs)
 
     def _wants_other_clusters(self, trial: Trial) -> bool:
         """Return whether further runs could overlap with a run. The first run measures the undisturbed system."""

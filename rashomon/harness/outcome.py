@@ -28,7 +28,9 @@ from rashomon.harness.run_result import RunResult, describe_disqualification
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
 
-SetAside = Literal["operations", "faults", "limits", "failed", "earlier", "not reproduced", "time", "load", "missing"]
+SetAside = Literal[
+    "operations", "faults", "limits", "failed", "earlier", "not reproduced", "time", "load", "postponed", "missing"
+]
 SET_ASIDE: Final[dict[SetAside, str]] = {
     "operations": "too few operations succeeded",
     "faults": "no fault took effect",
@@ -38,6 +40,7 @@ SET_ASIDE: Final[dict[SetAside, str]] = {
     "not reproduced": "the violation did not occur",
     "time": "the time was up, and another run has decided the same flow",
     "load": "the result could be due to the load, so the run was repeated alone or with fewer clients",
+    "postponed": "the result could be due to the load, and the budget left no time for a repeat",
     "missing": "data was missing again, and the run did not wait for it",
 }
 """The only reasons for which a run without a verdict may be disregarded. Some randomized runs are bound to have them."""

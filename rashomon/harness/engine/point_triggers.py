@@ -11,7 +11,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import cache, partial
+from functools import cache
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import services_of
@@ -50,7 +50,8 @@ class PointStream(TriggeredStream):
         super().__init__("crash points", stream, spec, cluster, history)
         self._activity = clients.activity
         self._is_writing_ballast = clients.is_writing_ballast
-        self._is_selected = cache(partial(is_selected, patterns=self._trigger.call))
+        self._avoided = set(self._trigger.avoided)
+        self._is_selected = cache(lambda point: point not in self._avoided and is_selected(point, self._trigger.call))
         preferred = list(filter(self._is_selected, self._trigger.preferred))
         self._patterns = [*self._trigger.call, *preferred]
         self._loses_power = all(choice.options.get("power") for choice in stream.choices)
@@ -180,7 +181,8 @@ class PointStream(TriggeredStream):
         self._order.forget_bursts(self._now(), worked_seconds)
         if ANY in self._trigger.call and self._is_writing_ballast():
             # Crashes at frequent points, or in each recovery, would leave no time to write the ballast.
-            points.select(replicas, self._patterns if worked_seconds else (), self._order.all_but_new(), is_eager=True)
+            skipped = self._order.all_but_new() | self._avoided
+            points.select(replicas, self._patterns if worked_seconds else (), skipped, is_eager=True)
             return
         if self._catching_up:
             skipped = self._order.all_but_new()
@@ -189,7 +191,7 @@ class PointStream(TriggeredStream):
         else:  # a point that appears only now may not come again
             skipped = self._order.known
         skipped -= self._order.overdue
-        points.select(replicas, self._patterns, skipped, is_eager=bool(self._catching_up))
+        points.select(replicas, self._patterns, skipped | self._avoided, is_eager=bool(self._catching_up))
 
     def _count_passes(self, points: WatchedPoints) -> None:
         for passed in points.take_passed():

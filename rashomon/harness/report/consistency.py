@@ -16,6 +16,7 @@ from typing import Any, Literal, NamedTuple
 
 from rashomon.faults.targets import LEADER
 from rashomon.harness.checkers.guarantees import (
+    DELETES_KEPT,
     DELIVERED_ONCE,
     INVARIANTS_HOLD,
     ORDER_KEPT,
@@ -23,6 +24,7 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
     severity_rank,
 )
+from rashomon.harness.report.explanation.path_cause import FAILED_START
 from rashomon.harness.report.fault_kinds import NO_FAULT, in_order
 from rashomon.harness.report.held_rules import LEADER_HIT, RULE_BY_NAME, RULES, LeaderHits
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
@@ -34,6 +36,9 @@ _PARTICIPLE_BY_GUARANTEE = {DELIVERED_ONCE: "repeated", ORDER_KEPT: "reordered"}
 _NO_SUCH_FAULT = "No run has had such a fault. Add one to `faults`, or let a search run longer."
 _EARLIER_RULES = "recorded by version 0.4.0, whose rules were weaker"
 _ONLY_WITH_OTHERS = "A violation has occurred only next to other clusters so far. Search again with --jobs 1 --seed N."
+_NEVER_RESTARTED = (
+    "A replica could not start after all had been down, so their data was not checked. Fix that finding first."
+)
 _NO_REASON = "Version 0.4.0 recorded no reason. Run again."
 
 
@@ -131,6 +136,8 @@ class TableBuilder:
     _doubted_run_by_cell: dict[tuple[str, str], str] = field(default_factory=dict)
     _leader_hits: LeaderHits = field(default_factory=LeaderHits)
     _injected_kinds: set[str] = field(default_factory=set)
+    _fatal_kinds: set[str] = field(default_factory=set)
+    """The kinds of fault that have stopped all replicas, and kept one from starting again."""
     _run_by_sighting: dict[_Sighting, str] = field(default_factory=dict)
 
     def add_run(self, guarantees: RunGuarantees, run: str) -> None:
@@ -162,6 +169,8 @@ class TableBuilder:
         faults = frozenset(damage.faults or [NO_FAULT])
         self._guarantees.add(damage.guarantee)
         self.columns |= faults
+        if damage.were_all_down and damage.cause.startswith(FAILED_START):
+            self._fatal_kinds |= faults
         sighting = _Sighting(damage.guarantee, label, faults)
         self._run_by_sighting[sighting] = self._run_by_sighting.get(sighting) or run
 
@@ -211,6 +220,8 @@ class TableBuilder:
             return _open_cell(kind, "unknown", self.reason_by_excluded_kind[kind])
         if best is None:
             return _open_cell(kind, "not tested", self._why_no_test(kind))
+        if isinstance(best[0], MissedTest) and guarantee in (WRITES_KEPT, DELETES_KEPT) and kind in self._fatal_kinds:
+            return _open_cell(kind, "not tested", _NEVER_RESTARTED)
         return self._cell_of_test(*best)
 
     def _why_no_test(self, kind: str) -> str:

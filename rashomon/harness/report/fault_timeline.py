@@ -123,6 +123,18 @@ def has_no_majority(replica: str, partition: RecordedInjection, replicas: Iterab
     return 0 < len(set(replicas).union(*ends)) <= 2 * len(lost)
 
 
+def cutting_off(
+    faults: Iterable[RecordedInjection], replica: str, replicas: Sequence[str], first_ns: float, last_ns: float
+) -> list[RecordedInjection]:
+    """Return the faults that separated a replica from the majority for the whole time between two others."""
+    return [
+        fault
+        for fault in faults
+        if fault.may_have_had_effect and fault.begun_at <= first_ns and last_ns <= (fault.ended or last_ns)
+        if recorded_fault_traits(fault.fault).outage_phrase and has_no_majority(replica, fault, replicas)
+    ]
+
+
 @dataclass(frozen=True)
 class Note:
     """A remark that the harness recorded during the run."""

@@ -22,10 +22,12 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA, Conditions
 from rashomon.harness.checkers.run.liveness import CRASHED
 from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
+from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.explanation.path_cause import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
 from rashomon.harness.report.fault_kinds import NETWORK, faults_behind, in_order, kinds_of_injections, stops_all
 from rashomon.harness.run_result import Damage
+from rashomon.harness.runs.fault_suspects import FaultSuspects
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 
@@ -53,7 +55,11 @@ def violated_guarantees(spec: RunSpec, checks: Sequence[CheckResult]) -> set[str
 
 
 def find_damage(
-    spec: RunSpec, checks: Sequence[CheckResult], injections: Sequence[RecordedInjection], has_stopped_waiting: bool
+    spec: RunSpec,
+    checks: Sequence[CheckResult],
+    injections: Sequence[RecordedInjection],
+    has_stopped_waiting: bool,
+    history: Sequence[Event],
 ) -> list[Damage]:
     """Return the damage that the findings show, the worst first. The effects of a loss are part of that loss."""
     classified = list(_classify(spec, checks))
@@ -62,6 +68,8 @@ def find_damage(
     stale_reads = [item for item in classified if item.guarantee == READS_CURRENT and not item.finding.caused_by]
     has_local_stale_reads = any(_misses_own_operation(read.finding) and not read.is_on_lost_key for read in stale_reads)
     constant_kinds = [NETWORK] if spec.simulation.is_unreliable else []
+    losses = [item.finding for item in classified if item.is_on_lost_key or _is_lasting(item)]
+    suspects = FaultSuspects(history, spec.replica_names, losses)
     damage_by_key: dict[tuple[object, ...], Damage] = {}
     for item in classified:
         is_effect = proves_loss if item.is_on_lost_key else bool(item.finding.caused_by)
@@ -69,11 +77,11 @@ def find_damage(
             continue
         guarantee = WRITES_KEPT if item.is_on_lost_key else item.guarantee
         first_ns, last_ns = period_of_proof(item.finding)
-        faults = faults_behind(injections, first_ns, last_ns)
+        faults = suspects.narrow(item.finding, faults_behind(injections, first_ns, last_ns))
         cause = _cause_kind(item)
         may_lag = bool(stale_reads) or not faults
         if item.is_on_lost_key or _may_be_stale_at_first(item, may_lag, has_local_stale_reads):
-            possible = faults_behind(injections, first_ns, math.inf)
+            possible = suspects.narrow(item.finding, faults_behind(injections, first_ns, math.inf))
             cause = cause if possible == faults and not item.is_on_lost_key else ""
             faults = possible
         needs_wait = guarantee in (WRITES_KEPT, DELETES_KEPT) or item.finding in conditions

@@ -136,7 +136,7 @@ class GuaranteeEvidence:
         doubts = self._doubts_about_client(checks)
         summary = RunGuarantees(
             names=list(self._names()),
-            damage=find_damage(self._spec, checks, self._injections, self._has_stopped_waiting),
+            damage=find_damage(self._spec, checks, self._injections, self._has_stopped_waiting, self._history),
             doubts=[rule.name for rule in doubts],
             leaders=self._exposure.leaders,
             hits=self._exposure.hits(),

@@ -18,7 +18,7 @@ TriggerEvent = Literal["send", "deliver", "append", "any"]
 _REAL_TRIGGER_KEYS = {"log", "file", "is_", "of"}
 _OPTIONAL_SIMULATED_KEYS = ("leader_event", "per_replica", "rarity", "after_replies")
 _STEP_KEYS = {"step", "from_", "to", "message"}
-_CALL_KEYS = ("call", "postponed", "preferred")
+_CALL_KEYS = ("call", "postponed", "preferred", "avoided")
 _HOLD_MS = 200.0
 MAX_CALL_PATTERNS = 100
 _Point = Annotated[str, Field(max_length=500)]
@@ -83,6 +83,12 @@ class _CallEvent(Spec):
         max_length=MAX_CALL_PATTERNS,
         description="With `call`, the full names of the points to try as soon as they occur. `rashomon explore` lists those "
         "that earlier runs have missed.",
+    )
+    avoided: list[_Point] = Field(
+        default=[],
+        max_length=MAX_CALL_PATTERNS,
+        description="With `call`, the full names of the points to leave out. `rashomon explore` lists those after which a "
+        "replica could not start.",
     )
 
     @field_validator(*_CALL_KEYS, mode="before")

@@ -49,6 +49,32 @@ _ERROR = re.compile(
 _FRAME = re.compile(r"^(?:(?:goroutine .*\n)?(\S.*\n\t.+\.(?:go|s):\d+).*|[ \t]+(at \S.*))$", re.MULTILINE)
 """Matches a frame of a stack trace that starts with the innermost call: two lines in Go, or one in Java and Node.js."""
 _RUNTIME_FRAME = re.compile(r"(internal/)?runtime[./]|panic\(|at (java\.base/|.*\bnode:internal/)")
+_FINAL_ERROR = re.compile(
+    r"^(panic: |fatal error: |thread 'main' .*panicked|terminate called|F\d{4} \d)|Assertion `.*' failed"
+)
+"""Matches the error with which Go, Rust, C or C++ ends a process. Other threads can still log errors afterwards."""
+_FINAL_TRACE = re.compile(
+    r"""
+    ^(?: Exception[ ]in[ ]thread[ ]"main".*
+       | .*\b(?:ERROR|FATAL|SEVERE)\b.*\b(?i:exit|abort|terminat|halt|shut).* \n\S.*
+    )
+    \n[ \t]+at[ ].* (?:\n(?:[ \t]|Caused[ ]by:).*)*
+    """,
+    re.MULTILINE | re.VERBOSE,
+)
+"""Matches the stack trace with which a Java program announces its exit."""
+_SURVIVED_TRACE = re.compile(
+    r"""
+    ^(?: Exception[ ](?:in[ ]thread|ignored|occurred).* \nTraceback.* (?:\n[ \t].*)+ \n.* (?:\n-+$)?  # Python
+       | (?: Exception[ ]in[ ]thread[ ]"(?!main").* | .*\b(?:WARN|WARNING|INFO|DEBUG)\b.* \n[\w.$]+(?::.*)? )  # Java
+         \n[ \t]+at[ ].* (?:\n(?:[ \t]|Caused[ ]by:).*)*
+    )
+    """,
+    re.MULTILINE | re.VERBOSE,
+)
+"""Matches a stack trace that does not end a process by itself: that of a background thread, or of a warning."""
+_CONTINUED_ERROR = re.compile(r"^(thread '.*panicked at .*:|terminate called .*|Caused by:)\n[ \t]*", re.MULTILINE)
+"""Matches an error of Rust or C++ whose message is on the next line."""
 _QUOTED_FRAMES = 3
 _MAX_QUOTED_CHARACTERS = 300
 
@@ -127,29 +153,57 @@ def last_lines(log: str, count: int) -> str:
 
 
 def last_output_of(log: str, count: int) -> str:
-    """Return the last `count` lines of a log. If none of them reports an error but an earlier line does, the last such
-    line is prepended.
+    """Return the last `count` lines of a log, preceded by the error that ended the process if that came earlier.
 
     Node.js, Java and Go print long stack traces after the error message, so the last lines alone often omit the cause.
     Of such a trace, only the first frames outside the language's runtime are kept.
     """
-    lines = [line for line in ANSI_COLOR.sub("", log).splitlines() if line.strip()]
+    lines = _without_other_traces(log).splitlines()
     errors = [number for number, line in enumerate(lines) if _ERROR.search(line)]
-    if not errors or errors[-1] >= len(lines) - count:
+    final = [number for number, line in enumerate(lines) if _FINAL_ERROR.search(line)]
+    if not (errors or final):
         return last_lines(log, count)
-    error, *following = lines[errors[-1] :]
+    error, *following = lines[(final or errors)[-1] :]
     rest = "\n".join(following)
+    if len(following) < count and not _FRAME.search(rest):
+        return last_lines("\n".join(lines), count)
     frames = [" ".join("".join(match).split()) for match in _FRAME.findall(rest)]
     frames = [frame for frame in frames if not _RUNTIME_FRAME.match(frame)]
     first = [_shortened(line) for line in (error.strip(), *frames[:_QUOTED_FRAMES])]
     return " / ".join(filter(None, [*first, "...", last_lines(_FRAME.sub("", rest), count)]))
 
 
-def quoted_error(description: str) -> str:
-    """Return the log line in the description of an exit that most likely reports its error. Empty if it quotes none."""
+def _without_other_traces(log: str) -> str:
+    """Return a log without blank lines, and without the stack traces that would hide the error that ended its process."""
+    text = "\n".join(line for line in ANSI_COLOR.sub("", log).splitlines() if line.strip())
+    text = _CONTINUED_ERROR.sub(r"\1 ", text)
+    if final := list(_FINAL_TRACE.finditer(text)):
+        return text[: final[-1].end()]
+    rest = [line for line in _SURVIVED_TRACE.sub("", text).splitlines() if line]
+    ends_with_error = rest and (_ERROR.search(rest[-1]) or _POSSIBLE_ERROR.search(rest[-1]) or rest[-1][0].isspace())
+    return "\n".join(rest) if ends_with_error else text
+
+
+class QuotedError(NamedTuple):
+    line: str
+    callers: list[str]
+    """The functions in which the error occurred, the innermost first. For Python, the line of code."""
+
+
+def quoted_error(description: str) -> QuotedError:
+    """Return the error in the description of an exit. Its line is empty if the description quotes no log."""
     lines = description.partition(_LAST_OUTPUT)[2].partition("\n")[0].removesuffix(".").split(" / ")
-    errors = (line for pattern in (_ERROR, _POSSIBLE_ERROR) for line in reversed(lines) if pattern.search(line))
-    return next(errors, lines[-1])
+    if end := next((number for number, line in enumerate(lines) if line.startswith("..")), 0):
+        calls = (frame.removeprefix("at ").partition(" ")[0] for frame in lines[1:end])
+        return QuotedError(lines[0], [call.rpartition("(")[0] or call for call in calls])
+    patterns = (_FINAL_ERROR, _ERROR, _POSSIBLE_ERROR)
+    error = next((line for pattern in patterns for line in reversed(lines) if pattern.search(line)), lines[-1])
+    match lines[: lines.index(error)]:
+        case [*_, place, code] if place.startswith('File "'):
+            return QuotedError(error, [code])
+        case [*_, code, underline] if set(underline) <= set("~^"):
+            return QuotedError(error, [code])
+    return QuotedError(error, [])
 
 
 def error_signature(log: str) -> str:

@@ -66,6 +66,16 @@ def test_later_runs_write_only_what_the_store_has_kept(mib, end, repeated, betwe
     assert sizes(search.points.trials()) == between_crashes
 
 
+def test_early_ballast_leaves_the_first_pass_to_the_other_crash_points():
+    search = search_of()
+    fill(search, 100, "complete")
+    trials = []
+    for _ in range(6):
+        trials.append(search.next_trial())
+        search.record(trials[-1], VALID)
+    assert [trial.choice.ballast_mib for trial in trials if trial.purpose == "points"] == [0]
+
+
 def test_ballast_ends_when_it_reveals_no_new_point():
     search = search_of()
     search.state.point_runs[f"0 {next(iter(POINT_RUNS))}"] = PointProgress(coverage=PointCoverage(["log"], ["log"]))

@@ -7,8 +7,10 @@ from dataclasses import replace
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.cli.explore_real import _describe_doubts
 from rashomon.harness.explore.real.confirmations import ATTEMPTS, Confirmations
 from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.outcomes import after_announcement
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
@@ -143,3 +145,78 @@ def test_another_run_settles_a_doubt_only_under_the_same_faults(search, kind, is
     repeat_alone(search, *[VALID] * ATTEMPTS)
     search.record(TRIAL, violation(damage("lost write", kind)))
     assert bool(search.state.runs[0].doubted) == is_doubted
+
+
+# ---- Known findings, and the end of the budget
+
+CRASHED = violation(damage("replica crashed", "crash"))
+MISSING = damage("missing write", "crash", is_confirmed=False)
+
+
+def test_a_doubt_that_a_new_finding_explains_is_not_repeated(search):
+    record_shared(search, LOST)
+    record_shared(search, violation(damage("lost write", "crash", "power loss")), replace(TRIAL, words="other"))
+    repeat_alone(search, LOST)
+    (finding,) = search.state.findings
+    assert [(run.doubted, run.findings) for run in search.state.runs[1:]] == [([], [0]), ([], [0])]
+    assert ["crash", "power loss"] in [sighting.faults for sighting in finding.sightings]
+
+
+def test_an_undecided_run_that_misses_data_as_in_a_finding_is_not_repeated(search):
+    search.record(TRIAL, LOST)
+    record_shared(search, RunOutcome("unknown", "", "", guarantees=RunGuarantees(damage=[MISSING])))
+    assert (search.confirmations.pending, search.state.runs[-1].findings) == ([], [0])
+
+
+def test_the_repeat_of_a_doubt_waits_in_full_because_it_could_not_settle_the_doubt_otherwise(search):
+    search.record(TRIAL, LOST)
+    record_shared(search, violation(damage("resurrected key", "disk")))
+    (repeat,) = search.confirmations.pending
+    assert [known_damage(search.state, trial).has_loss for trial in (TRIAL, repeat)] == [True, False]
+
+
+def run_after_budget(search, outcome):
+    """Return the indexes of the runs that were repeated."""
+    repeated = []
+    while trial := search.confirmations.after_budget():
+        repeated.append(trial.confirms)
+        search.record(trial, outcome)
+    search.confirmations.postpone()
+    return repeated
+
+
+def resumed(search):
+    state = SearchState.model_validate_json(search.state.model_dump_json())
+    state.set_aside_earlier_doubts()
+    return Search(search.subjects, state)
+
+
+@pytest.mark.parametrize("anomaly", ["replica crashed", "no progress"])
+def test_after_the_budget_only_the_worst_doubt_becomes_a_finding_and_the_next_invocation_has_the_rest(search, anomaly):
+    milder = violation(damage(anomaly, "crash"))
+    record_shared(search, milder)
+    record_shared(search, LOST)
+    assert run_after_budget(search, LOST) == [1]
+    assert list(_describe_doubts(search)) == [
+        f"Not confirmed: run 1 showed {anomaly} only next to other clusters. The next invocation repeats it alone. See run"
+    ]
+    search = resumed(search)
+    repeat_alone(search, milder)
+    search.confirmations.postpone()
+    assert [finding.anomalies for finding in search.state.findings] == [["lost write"], [anomaly]]
+    assert not list(_describe_doubts(search))
+
+
+def test_few_runs_exceed_the_budget_if_no_doubt_recurs(search):
+    for _ in range(3):
+        record_shared(search, CRASHED)
+    assert len(run_after_budget(search, VALID)) == 4
+    assert search.outcome().verdict == "unknown"
+
+
+def test_a_run_without_damage_that_is_left_to_the_next_invocation_is_set_aside(search):
+    for _ in range(2):
+        record_shared(search, RunOutcome("failed", "no quorum", "run"))
+    assert run_after_budget(search, VALID) == [0]
+    assert (search.outcome().verdict, search.state.runs[1].set_aside) == ("valid", "postponed")
+    assert resumed(search).next_trial().confirms == 1

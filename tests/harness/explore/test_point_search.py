@@ -15,6 +15,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS
 from rashomon.harness.explore.real.point_search import PointSearch
+from rashomon.harness.explore.real.sightings import DamageSighting, key_of
 from rashomon.harness.explore.real.state import Learned, PointProgress, SavedTrigger, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
@@ -133,6 +134,44 @@ def test_points_that_were_tried_come_last(name, postponed):
     record(search, name, tried=[C])
     only(state, name)
     assert next(search.trials()).choice.faults[0]["kill"]["trigger"]["postponed"] == postponed
+
+
+def failed_start(held, kind="crash"):
+    item = damage("replica crashed", kind, were_all_down=True, cause="failed start: empty log")
+    return violation(item, suspects={0: [[held]]})
+
+
+def avoided_by(search, state, name):
+    only(state, name)
+    return next(search.trials()).choice.faults[0]["kill"]["trigger"].get("avoided")
+
+
+def test_later_runs_avoid_a_point_that_breaks_the_start_and_try_the_others():
+    search, state = search_of()
+    record(search, ALONE, failed_start(A), tried=[A])
+    record(search, ALL_POWER, failed_start(B, "power loss"), tried=[B])
+    assert {ALONE, ALONE_POWER, ALL_POWER} <= {trial.words for trial in search.promising_trials()}
+    assert avoided_by(search, state, ONE) == [A.point]
+    assert avoided_by(search, state, ALONE_POWER) == [A.point, B.point]
+
+
+def test_a_kind_of_run_loses_its_share_if_ever_more_points_break_the_start():
+    search, state = search_of()
+    shares = []
+    for held in (A, B, C):
+        record(search, ALL, failed_start(held), tried=[held])
+        shares.append(state.point_runs[f"0 {ALL}"].is_promising)
+    assert shares == [True, True, False]
+
+
+def test_no_point_is_avoided_for_a_failed_start_that_needs_none():
+    search, state = search_of()
+    outcome = failed_start(A)
+    (item,) = outcome.guarantees.damage
+    state.sightings = [DamageSighting(key=key_of(0, choice_of(), item), damage=item, run=0, choice=choice_of())]
+    record(search, ALL, outcome, tried=[A])
+    assert not state.point_runs[f"0 {ALL}"].is_promising
+    assert avoided_by(search, state, ONE) is None
 
 
 def test_a_kind_of_run_ends_when_it_only_repeats_a_finding():

@@ -42,8 +42,8 @@ def private_files(monkeypatch):
         (VALID, None, 3, set()),
         (PROVED, None, 3, {"lost write"}),
         (STALL, VALID, 5, set()),
-        (STALL, STALL, 5, {"no progress"}),
-        (RunOutcome("failed", "no leader", "folder"), VALID, 5, set()),
+        (STALL, STALL, 4, {"no progress"}),
+        (RunOutcome("failed", "no leader", "folder"), VALID, 4, set()),
         (replace(PROVED, anomalies=["lost write", "no progress"]), VALID, 5, {"lost write"}),
     ],
 )

@@ -94,6 +94,14 @@ def test_after_a_finding_on_a_single_replica_the_clusters_come_next(tmp_path):
     assert [case.replicas for trial, case in done if trial.purpose == "points"][:2] == [1, 3]
 
 
+def test_the_opening_ends_before_the_point_of_a_finding_is_isolated(tmp_path):
+    done = play(search_of(describe(tmp_path)), store(lambda case, points: points), 14)
+    phases = [trial.phase for trial, _ in done]
+    first = [trial.purpose for trial, _ in done].index("point isolation")
+    assert {*phases[:first]} == {"opening"}
+    assert "opening" not in phases[first:]
+
+
 def test_no_point_is_named_if_kills_on_a_timer_do_the_same_damage(tmp_path):
     search = search_of(describe(tmp_path))
     play(search, store(lambda case, points: case.replicas == 1), 12)
@@ -137,7 +145,7 @@ def test_no_point_is_named_if_the_run_with_a_timer_proves_nothing(tmp_path):
     search = search_of(describe(tmp_path))
     system = store(lambda case, points: points)
     undecided = replace(VALID, verdict="unknown")
-    done = play(search, lambda case: undecided if "timer" in case.case else system(case), 12)
+    done = play(search, lambda case: undecided if "timer" in case.case else system(case), 13)
     assert [case.nemesis.name for trial, case in done if trial.examines_finding] == ["kill on a timer"] * 2
     assert not search.state.findings[0].confirmed_crashes
 

@@ -11,8 +11,9 @@ from inline_snapshot import external_file
 from rashomon.harness.explore.real.estimate import predict_trials
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING
 from rashomon.harness.history.ballast import BallastRecord
+from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
 from tests.harness.explore.test_real_points import store
-from tests.harness.explore.test_real_search import describe, play, search_of
+from tests.harness.explore.test_real_search import VALID, describe, play, search_of
 from tests.support import ROOT
 from tests.support.search_runs import capable_machine, damage, violation  # noqa: F401
 
@@ -78,6 +79,20 @@ def test_a_milder_finding_is_reduced_after_the_worst(tmp_path, has_patterns, pha
     assert all(finding.is_reduced and finding.changes for finding in search.state.findings)
     assert {trial.phase for trial, _ in done if (trial.purpose, trial.number) == ("reduction", 1)} == {phase}
     assert (search.next_trial() is not None) == has_patterns
+
+
+@pytest.mark.parametrize(("is_filled", "is_reduced"), [(True, True), (False, False)])
+def test_a_finding_is_not_reduced_while_a_planned_run_may_fill_a_cell(tmp_path, is_filled, is_reduced):
+    search = SEARCHES["viewstore"](tmp_path)
+    kinds = [kind for kind in search.state.fault_kinds[0] if is_filled or kind != "network"]
+    tests = [
+        GuaranteeTest(guarantee="writes are kept", faults=kind, outcome="held", detail="1 write") for kind in kinds
+    ]
+    valid = replace(VALID, guarantees=RunGuarantees(names=["writes are kept"], tests=tests))
+    lost = violation(damage("lost write", "pause"))
+    done = play(search, lambda case: lost if "pause" in case.allowed_faults else valid, 24)
+    assert search.state.findings[0].is_repeated
+    assert any(trial.purpose == "reduction" for trial, _ in done) == is_reduced
 
 
 def test_a_dry_run_tries_the_remaining_patterns_near_the_end_of_its_runs(tmp_path):

@@ -8,7 +8,7 @@ from functools import cache
 import pytest
 
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.schedule import Scheduler, is_ending
+from rashomon.harness.explore.real.schedule import Scheduler, is_ballast_due, is_ending
 from rashomon.harness.explore.real.state import (
     EarlierFinding,
     RealFinding,
@@ -31,7 +31,8 @@ PURPOSE_BY_SOURCE = {
     "rechecks.trials": "recheck",
     "repeats.regressions": "regression",
     "races.trials": "flow",
-    "repeats.isolations": "isolation",
+    "repeats.step_isolations": "isolation",
+    "repeats.point_isolations": "point isolation",
     "steps.trials": "step",
     "patterns.repeated_failovers": "shape",
     "patterns.openings_unless_long_outage_is_next": "shape",
@@ -102,10 +103,11 @@ def test_the_priority_and_the_phase_of_each_source():
         ("rechecks.trials", "earlier results"),
         ("repeats.regressions", "earlier results"),
         ("races.trials", "targeted"),
-        ("repeats.isolations", "targeted"),
+        ("repeats.step_isolations", "targeted"),
         ("steps.trials", "targeted"),
         ("patterns.openings_unless_long_outage_is_next", "opening"),
         ("patterns.openings", "opening"),
+        ("repeats.point_isolations", "first pass"),
         ("patterns.first_tries", "first pass"),
         ("patterns.value_tests", "first pass"),
         ("repeats.of_worst_finding", "first pass"),
@@ -123,6 +125,7 @@ def test_the_priority_and_the_phase_of_each_source():
 def test_the_end_of_the_budget_goes_to_repetitions_and_untried_patterns():
     first_pass = [source for source, phase in order_of(is_budget_ending=True) if phase == "first pass"]
     assert first_pass == [
+        "repeats.point_isolations",
         "repeats.trials",
         "patterns.first_tries",
         "patterns.value_tests",
@@ -165,6 +168,16 @@ def test_a_source_exceeds_its_share_if_no_pattern_is_left(source):
     after = [*LONG_AGO, PURPOSE_BY_SOURCE[source]]
     assert chosen(source, after=after) == (source, "no patterns left")
     assert chosen(source, "patterns.trials", after=after) == ("patterns.trials", "long search")
+
+
+def test_ballast_interrupts_the_opening_in_the_first_half_of_the_time():
+    assert [is_ballast_due(used, 10) for used in (3, 4)] == [False, True]
+    assert not is_ballast_due(1000, None)
+    assert order_of(needs_ballast=True)[6:9] == [
+        ("patterns.value_tests", "ballast"),
+        ("patterns.with_ballast", "ballast"),
+        ("patterns.openings_unless_long_outage_is_next", "opening"),
+    ]
 
 
 def test_the_first_run_at_points_precedes_the_long_outage():

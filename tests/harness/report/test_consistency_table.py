@@ -221,6 +221,14 @@ def test_no_cell_is_ever_wrapped(width):
     assert width < 40 or max(map(len, lines)) <= width
 
 
+def test_data_that_a_failed_start_has_hidden_is_not_explained_by_a_run_with_fewer_crashes():
+    failed_start = damaged("replica crashed", guarantee=RECOVERY, were_all_down=True, cause="failed start: no snapshot")
+    reasons = table_of(failed_start, missed("all replicas down")).reasons
+    assert [reason.text for reason in reasons if WRITES in reason.cells] == snapshot(
+        ["A replica could not start after all had been down, so their data was not checked. Fix that finding first."]
+    )
+
+
 def test_the_job_summary_has_the_reasons():
     summary = JobSummary("explore", ("System",), notes=["a note"], consistency=[table_of(missed("all replicas down"))])
     assert "Some replica always stayed up" in summary.as_markdown("valid")

@@ -52,8 +52,14 @@ def cut_off(replica, began, healed):
         (
             "data/id",
             "n1 crashed: exit code 1; last output: cannot parse data/id",
-            [],
+            [RecordedInjection(0, "kill", 0, targets=["n1"], healing="verified")],
             snapshot("n1 could not start after a power loss had discarded its unsynced writes"),
+        ),
+        (
+            "id.lock",
+            "n1 crashed: exit code 1; last output: id.lock exists",
+            [],
+            "n1 could not start again after kill #1",
         ),
         ("data/id", "n1 crashed: exit code 1; last output: invalid id", [], "n1 could not start again after kill #1"),
         ("out.txt", "n1 crashed: exit code 1; last output: bad data/db", [], "n1 could not start again after kill #1"),
@@ -67,7 +73,7 @@ def test_a_crash_during_a_restart_names_the_fault(lost_file, error, others, caus
     )
     kill = RecordedInjection(1, "kill", 1, targets=["n1", "n2"], healing="failed", healing_detail=error)
     kill.measurements = [{"replica": "n1", "file": lost_file, "lost_bytes": 9}] if lost_file else []
-    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill, *others])
+    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [*others, kill])
     explanation = check.findings[0].explanation
     assert (explanation and explanation.cause) == cause
 

@@ -45,7 +45,7 @@ def violation(*findings, checker="linearizable", **fields):
 
 
 def damage_in(*checks, faults=FAULTS, spec=SPEC, has_stopped_waiting=False):
-    return find_damage(spec, checks, faults, has_stopped_waiting)
+    return find_damage(spec, checks, faults, has_stopped_waiting, [])
 
 
 @pytest.mark.parametrize(
@@ -199,6 +199,63 @@ def test_the_cause_of_a_failed_start_is_its_error_without_the_variable_parts(fir
     causes = {cause_of_failed_start(first, "n1"), cause_of_failed_start(second, "n2")}
     assert all(causes)
     assert (len(causes) == 1) == is_same
+
+
+def java_trace(error, *methods):
+    return "".join([f"{error}\n", *(f"\tat org.store.{method}(Store.java:7)\n" for method in methods)])
+
+
+def go_panic(function):
+    return f"panic: runtime error: index out of range [3]\n\ngoroutine 1 [running]:\nmain.{function}(0xc01, {{0x2}})\n\t/a.go:5\n"
+
+
+def python_trace(code, error):
+    return f'Traceback (most recent call last):\n  File "/n1/store.py", line 5, in load\n    {code}\n{error}\n'
+
+
+EXITING = "[main] ERROR org.store.Main - Unexpected exception, exiting abnormally\n"
+EMPTY_LOG = java_trace("java.io.EOFException", "Input.readInt", "Log.open", "Main.alone")
+WRAPPED = java_trace("java.lang.RuntimeException: Unable to run", "Main.main") + "Caused by: "
+OTHER_THREAD = java_trace("java.net.ConnectException: Connection refused", "Peer.connect", "Peer.run")
+RUST = "thread 'main' panicked at src/log.rs:9:5:\n{}\nnote: run with `RUST_BACKTRACE=1` to display a backtrace\n"
+CPP = "terminate called after throwing an instance of 'std::runtime_error'\n  what():  {}\n"
+BAD_KEY = python_trace("apply(record['key'])", "KeyError: 'key'")
+LATER_ERRORS = 3 * "ERROR: n2 is unreachable\n"
+
+
+@pytest.mark.parametrize(
+    ("words", "same", "different"),
+    [
+        (
+            "EOFException",
+            [
+                f"{EXITING}{EMPTY_LOG}[main] ERROR org.store.Main - Exiting JVM with code 1",
+                EXITING + WRAPPED + EMPTY_LOG.replace("alone", "quorum") + "\t... 4 more",
+                f"{EXITING}{EMPTY_LOG}[Peer-2] ERROR org.store.Peer - Cannot connect\n{OTHER_THREAD}",
+                f'Exception in thread "main" {EMPTY_LOG}Exception in thread "Peer-2" {OTHER_THREAD}',
+                f"[main] ERROR Cannot load\n{EMPTY_LOG}[Peer-2] WARN Cannot connect\n{OTHER_THREAD}",
+            ],
+            EXITING + EMPTY_LOG.replace("Log.open", "Snapshot.open"),
+        ),
+        ("out of range", [go_panic("load"), go_panic("load") + LATER_ERRORS], go_panic("apply")),
+        (
+            "KeyError",
+            [BAD_KEY, f"{BAD_KEY}Exception in thread Thread-2:\n{python_trace('send()', 'OSError: closed')}"],
+            python_trace("term = state['term']", "KeyError: 'term'"),
+        ),
+        ("bad header", [RUST.format("bad header"), RUST.format("bad header") + LATER_ERRORS], RUST.format("no index")),
+        ("bad header", [CPP.format("bad header"), CPP.format("bad header") + "error: lost n2"], CPP.format("no index")),
+    ],
+    ids=["java", "go", "python", "rust", "c++"],
+)
+def test_the_cause_of_a_failed_start_is_the_root_of_the_error_that_ended_the_process(words, same, different):
+    (cause,) = {cause_of_failed_start(log, "n1") for log in same}
+    assert words in cause
+    assert cause_of_failed_start(different, "n1") != cause
+
+
+def test_the_error_of_a_background_thread_is_quoted_if_there_is_no_other():
+    assert "ConnectException" in cause_of_failed_start(f'started\nException in thread "Peer-2" {OTHER_THREAD}', "n1")
 
 
 def test_a_failed_start_without_output_has_no_cause():

@@ -4,6 +4,8 @@ The load of other clusters cannot excuse a wrong order of operations, but it can
 that clusters share can cause anything. Such a result counts only if it recurs alone, or belongs to a known finding.
 
 One clean repeat dismisses a stall. Any other violation may be a rare race, so its run stays `unknown` until it recurs.
+
+After the budget, a few repeats may still settle doubts. The first violation ends them, and the next invocation has the rest.
 """
 
 from __future__ import annotations
@@ -12,36 +14,67 @@ from dataclasses import replace
 
 from rashomon.harness.checkers.guarantees import DATA_GUARANTEES
 from rashomon.harness.explore.real.choice import RunChoice
-from rashomon.harness.explore.real.findings import damage_of, new_damage
-from rashomon.harness.explore.real.sightings import kind_of
+from rashomon.harness.explore.real.findings import add_known_damage, damage_of, new_damage
+from rashomon.harness.explore.real.sightings import kind_of, rank_of
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.run_result import Damage
 
 ATTEMPTS = 4
+_MAX_RUNS_AFTER_BUDGET = 4
+_TO_BE_REPEATED = "to be repeated without other clusters: "
 
 
 class Confirmations:
     def __init__(self, state: SearchState) -> None:
         self._state = state
         self.pending: list[Trial] = []
-        """The runs that have to be repeated alone, with fewer clients or with the full wait, even after the budget."""
+        """The runs that have to be repeated alone, with fewer clients or with the full wait."""
+        self._verdicts_after_budget: list[str] | None = None
+        for index, run in enumerate(state.runs):
+            if run.due_repeat is not None:
+                confirms = index if run.doubted or run.set_aside == "postponed" else None
+                self.add(Trial("confirmation", run.subject, run.due_repeat, number=index, confirms=confirms))
+
+    def after_budget(self) -> Trial | None:
+        """Return the next repeat that may exceed the budget, beginning with the worst doubt."""
+        verdicts = self._verdicts_after_budget = self._verdicts_after_budget or []
+        if "violation" in verdicts or len(verdicts) >= _MAX_RUNS_AFTER_BUDGET:
+            return None
+        runs = self._state.runs
+        doubts = [(trial, damage) for trial in self.pending for damage in runs[_repeated_run(trial)].doubted]
+        if doubts:
+            return min(doubts, key=lambda doubt: rank_of(doubt[1]))[0]
+        return next((trial for trial in self.pending if not verdicts or _repeated_run(trial) == len(runs) - 1), None)
+
+    def postpone(self) -> None:
+        """Leave the pending repeats to the next invocation. Meanwhile, only doubted damage keeps the verdict `unknown`."""
+        choice_by_run = {_repeated_run(trial): trial.choice for trial in self.pending}
+        for index, run in enumerate(self._state.runs):
+            run.due_repeat = choice_by_run.get(index)
+        for trial in self.pending:
+            if trial.confirms is not None and not self._state.runs[trial.confirms].doubted:
+                self._state.runs[trial.confirms].set_aside = "postponed"
 
     def discount(self, trial: Trial, outcome: RunOutcome, may_share_files: bool = False) -> RunOutcome:
         """Return what counts of the outcome of a run next to other clusters."""
         outcome = replace(outcome, is_overloaded=False)  # later runs keep their load
         if outcome.verdict == "valid" or outcome.set_aside in ("faults", "missing") or outcome.failed_after_violation:
             return outcome
+        shown = damage_of(trial, outcome)
+        if shown and not new_damage(self._state, trial, shown):
+            return outcome
         doubted: list[Damage] = []
         if outcome.verdict == "violation" and outcome.anomalies:
             proved = () if may_share_files else outcome.order_anomalies
-            doubted = [damage for damage in new_damage(self._state, trial, outcome) if damage.anomaly not in proved]
+            confirmed = [damage for damage in shown if damage.is_confirmed]
+            doubted = [damage for damage in new_damage(self._state, trial, confirmed) if damage.anomaly not in proved]
             if not doubted:
                 return outcome
             if proved:
                 guarantees = outcome.guarantees and replace(outcome.guarantees, tests=[], passed={})
                 return replace(outcome, anomalies=proved, set_aside="load", guarantees=guarantees, doubted=doubted)
-        reason = f"to be repeated without other clusters: {outcome.reason}"
+        reason = _TO_BE_REPEATED + outcome.reason
         return replace(
             outcome, verdict="unknown", reason=reason, anomalies=(), set_aside="load", guarantees=None, doubted=doubted
         )
@@ -60,6 +93,8 @@ class Confirmations:
         `repeated` is the run that replaces it, if it had too much load.
         """
         runs = self._state.runs
+        if self._verdicts_after_budget is not None and (trial.confirms is not None or trial.purpose == "confirmation"):
+            self._verdicts_after_budget.append(outcome.verdict)
         if repeated is not None:
             runs[-1].set_aside = None  # the doubt stands until the run has been repeated
             self.add(replace(trial, choice=repeated, confirms=len(runs) - 1))
@@ -77,6 +112,20 @@ class Confirmations:
             return True
         return repeated is not None
 
+    def drop_known(self) -> None:
+        """Cancel the repeats of the runs whose damage the findings explain by now."""
+        state = self._state
+        for trial in list(self.pending):
+            index = _repeated_run(trial)
+            run = state.runs[index]
+            if run.doubted and not new_damage(state, trial, run.doubted):
+                add_known_damage(state, trial, index, run.reason.removeprefix(_TO_BE_REPEATED))
+                run.doubted = []
+                run.set_aside = "load"
+                self.pending.remove(trial)
+            elif trial.confirms is None and not new_damage(state, trial, _unconfirmed_damage(state, index)):
+                self.pending.remove(trial)
+
     def _settle_doubts(self, trial: Trial, outcome: RunOutcome) -> None:
         """Remove the doubts about the damage that counts in the latest run. The sources propose the doubted runs again."""
         shown = [damage for damage in damage_of(trial, outcome) if damage.is_confirmed]
@@ -88,6 +137,14 @@ class Confirmations:
             if not run.doubted:
                 run.set_aside = "load"
                 self.pending = [waiting for waiting in self.pending if waiting.confirms != index]
+
+
+def _repeated_run(trial: Trial) -> int:
+    return trial.number if trial.confirms is None else trial.confirms
+
+
+def _unconfirmed_damage(state: SearchState, run: int) -> list[Damage]:
+    return [sighting.damage for sighting in state.sightings if sighting.run == run and not sighting.damage.is_confirmed]
 
 
 def _is_alike(first: Damage, second: Damage) -> bool:

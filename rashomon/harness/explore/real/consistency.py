@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import PurePath
 
 from rashomon.harness.explore.real.failed_restart import failing_kinds
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.report.consistency import ConsistencyTable, TableBuilder
 from rashomon.harness.report.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, planned_kinds
 
@@ -48,3 +50,13 @@ def table_of_search(state: SearchState, subject: int, system: str) -> Consistenc
         for sighting in finding.sightings if earlier.is_pending and finding.subject == subject else ():
             builder.add_finding(f"earlier finding {earlier.number + 1}", sighting, PurePath(finding.folder).name)
     return builder.build()
+
+
+def may_fill_table(state: SearchState, trials: Sequence[Trial]) -> bool:
+    """Return whether one of these runs has a kind of fault under which a cell is `unknown` or `not tested`."""
+    for subject in {trial.subject for trial in trials}:
+        table = table_of_search(state, subject, "")
+        open_kinds = {cell.faults for row in table.rows for cell in row.cells if cell.reason} if table else set()
+        if any(open_kinds.intersection(trial.choice.fault_kinds) for trial in trials if trial.subject == subject):
+            return True
+    return False

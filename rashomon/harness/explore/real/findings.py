@@ -59,7 +59,8 @@ def known_damage(state: SearchState, trial: Trial) -> KnownDamage:
     """Return what a run need not spend its time on. It waits in full under faults that no confirmed loss explains."""
     findings = [finding for finding in state.findings if finding.subject == trial.subject]
     (planned,) = planned_damage(trial.choice, [""])
-    needs_verdict = trial.purpose in ("confirmation", "control", "isolation")  # these establish a finding or its cause
+    settles_doubt = trial.confirms is not None and bool(state.runs[trial.confirms].doubted)
+    needs_verdict = settles_doubt or trial.purpose in ("confirmation", "control", "isolation")
     awaited = {
         sighting.anomaly
         for finding in findings
@@ -104,16 +105,25 @@ def add_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[
     return unexplained
 
 
-def new_damage(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[Damage]:
-    """Return the confirmed damage of a run that no finding explains, the worst first. The run is not recorded yet."""
+def add_known_damage(state: SearchState, trial: Trial, run: int, sentence: str) -> None:
+    """Count the doubted damage of an earlier run, which the findings have come to explain."""
+    outcome = RunOutcome("violation", sentence, state.runs[run].folder)
+    added = [_new_sighting(state, trial, outcome, damage, run) for damage in state.runs[run].doubted]
+    state.sightings += added
+    for number, members in _update_findings(state, trial, outcome).items():
+        if number not in state.runs[run].findings and any(sighting in members for sighting in added):
+            state.runs[run].findings.append(number)
+
+
+def new_damage(state: SearchState, trial: Trial, shown: Sequence[Damage]) -> list[Damage]:
+    """Return the damage of a run that no finding explains. That damage is not among the sightings yet."""
     _anchor_saved_findings(state)
     run = len(state.runs)
-    confirmed = (damage for damage in damage_of(trial, outcome) if damage.is_confirmed)
-    latest = [_new_sighting(state, trial, outcome, damage, run) for damage in confirmed]
+    latest = [_new_sighting(state, trial, RunOutcome("violation", "", ""), damage, run) for damage in shown]
     groups = group([*state.sightings, *latest])
 
     def is_known(sighting: DamageSighting) -> bool:
-        members = next(members for members in groups if sighting in members)
+        members = next((members for members in groups if sighting in members), [])
         earlier = [member.damage for member in members if member.run != run and member.damage.is_confirmed]
         damage = sighting.damage
         if damage.guarantee == REPLICAS_RECOVER:  # load can cause similar damage

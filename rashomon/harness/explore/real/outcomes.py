@@ -29,8 +29,8 @@ from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
 from rashomon.harness.report.explanation.request_steps import attribute_findings
-from rashomon.harness.report.fault_kinds import faults_behind, kinds_of_faults, planned_kinds
-from rashomon.harness.run_result import RunResult
+from rashomon.harness.report.fault_kinds import faults_behind, kind_of_injection, kinds_of_faults, planned_kinds
+from rashomon.harness.run_result import Damage, RunResult
 from rashomon.harness.runs.damage import period_of_proof
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance
 from rashomon.harness.spec.run import RunSpec
@@ -67,7 +67,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     if case.ballast_mib:
         outcome = replace(outcome, ballast=BallastRecord.in_history(history))
     if trial.choice.stages:
-        suspected = {item.finding: _injections_behind(result.findings[item.finding], result) for item in damage}
+        suspected = {item.finding: _injections_behind(item, result) for item in damage}
         outcome = replace(outcome, suspected_injections=suspected)
     if case.nemesis.point_streams:
         suspects = {item.finding: suspects_of(_proofs_like(item.finding, result), result.injections) for item in damage}
@@ -117,8 +117,9 @@ def _with_measurements(
     )
 
 
-def _injections_behind(finding: Finding, result: RunResult) -> list[int]:
-    return [fault.number for fault in faults_behind(result.injections, *period_of_proof(finding))]
+def _injections_behind(damage: Damage, result: RunResult) -> list[int]:
+    faults = faults_behind(result.injections, *period_of_proof(result.findings[damage.finding]))
+    return [fault.number for fault in faults if kind_of_injection(fault) in damage.faults]
 
 
 def _proofs_like(index: int, result: RunResult) -> list[Finding]:

@@ -20,11 +20,18 @@ MANY_SINGLE_WRITES = 10
 """The weight of writes to keys that are never written again, so that no later write hides their loss."""
 _LONG_VALUES: tuple[ValueKind, ...] = ("8-kib", "1-kib")
 _SHARE_OF_LONG_VALUES = 0.25
+_ORDER_KEYS = ("postponed", "preferred", "avoided")
 _PLAIN_KILLS = {"first_seconds": 1.5, "every_seconds": 2}
 
 
 def point_run(
-    plan: Plan, name: str, seconds: float, seed: int, postponed: Sequence[str] = (), preferred: Sequence[str] = ()
+    plan: Plan,
+    name: str,
+    seconds: float,
+    seed: int,
+    postponed: Sequence[str] = (),
+    preferred: Sequence[str] = (),
+    avoided: Sequence[str] = (),
 ) -> RunChoice | None:
     """Return a run of `POINT_RUNS`, or None if the campaign or the system rules it out."""
     subject = plan.subject
@@ -45,6 +52,8 @@ def point_run(
         options["trigger"]["postponed"] = list(postponed[:MAX_POINTS])
     if preferred:
         options["trigger"]["preferred"] = list(preferred[:MAX_CALL_PATTERNS])
+    if avoided:
+        options["trigger"]["avoided"] = list(avoided[:MAX_CALL_PATTERNS])
     choice = _without_faults(plan, seconds, seed)
     if run.avoids_transfers and choice.has_maintenance:
         lowered = subject.search_options.keys() - subject.system_options.keys() - subject.explore.options.keys()
@@ -148,7 +157,7 @@ def with_points(choice: RunChoice, points: Sequence[str], needs_restarts: bool =
     triggered = next(item for item in choice.faults if points_of(item))
     others = [item for item in choice.faults if item is not triggered]
     fault, options = split_named(triggered)
-    trigger = {key: value for key, value in options.pop("trigger").items() if key not in ("postponed", "preferred")}
+    trigger = {key: value for key, value in options.pop("trigger").items() if key not in _ORDER_KEYS}
     timed: FaultItem = {fault: {**options, **_PLAIN_KILLS}}
     if service:
         timed[fault]["target"] = service

@@ -9,6 +9,7 @@ from rashomon.faults.randomness import rng_for
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.explore.real.ballast_runs import mib_between_crashes, works_alone
 from rashomon.harness.explore.real.choice import RunChoice
+from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.pattern_search import has_only_stale_reads
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
@@ -16,10 +17,14 @@ from rashomon.harness.explore.real.point_runs import RUN_SECONDS, point_run, wit
 from rashomon.harness.explore.real.state import PointProgress, Purpose, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
+from rashomon.harness.report.explanation.path_cause import FAILED_START
+from rashomon.harness.run_result import Damage
 
 _FIRST_RUN_SECONDS = 15
 _SECONDS_AFTER_BALLAST = 5
 _TRIES = 2
+_MAX_FATAL_POINTS = 2
+"""If a kind of run finds more points that break the start, the points hardly matter."""
 _RUNS_BEFORE_MISSED_POINTS = 5
 """The first runs try the risky points. Each run learns again which points are minor, so these would otherwise wait forever."""
 
@@ -78,7 +83,8 @@ class PointSearch:
                 continue
             seed = rng_for(self._state.seed, name, progress.runs).randrange(1, 1_000_000)
             preferred = [] if POINT_RUNS[name].is_specialized else self._missed(subject)
-            choice = point_run(plan, name, seconds, seed, self._postponed(subject, name), preferred)
+            postponed = self._postponed(subject, name)
+            choice = point_run(plan, name, seconds, seed, postponed, preferred, self._avoided(subject, name))
             choice = choice and self._completed(subject, name, choice)
             if choice is not None and not plan.subject.why_impossible(choice):
                 yield Trial("points", subject, choice, name)
@@ -116,6 +122,11 @@ class PointSearch:
         total = self.coverage(subject)
         return total.tried if run.outage else sorted({*own, *total.tried_in_recovery})
 
+    def _avoided(self, subject: int, name: str) -> list[str]:
+        """Return the points that would break the start. A point that is fatal in a power loss may be harmless in a crash."""
+        names = [other for other in POINT_RUNS if _loses_power(name) or not _loses_power(other)]
+        return sorted({point for other in names for point in self._progress(subject, other).fatal_points})
+
     def _missed(self, subject: int) -> list[str]:
         """Return the points to try first, because several runs have not reached their turn."""
         if sum(self._progress(subject, name).runs for name in POINT_RUNS) < _RUNS_BEFORE_MISSED_POINTS:
@@ -136,11 +147,17 @@ class PointSearch:
             self._record_with_ballast(trial, outcome, progress)
             return
         has_finding = outcome.verdict == "violation"
-        if has_finding and trial.choice.has_partial_writes and not progress.fails_with_partial_writes:
+        failed_start = _failed_start(trial, outcome)
+        is_unavoidable = failed_start is not None and self._occurs_without_points(trial.subject, failed_start)
+        may_need_partial_writes = trial.choice.has_partial_writes and not is_unavoidable
+        if has_finding and may_need_partial_writes and not progress.fails_with_partial_writes:
             progress.fails_with_partial_writes = True
             progress.is_over = POINT_RUNS[trial.words].state is not None
             progress.coverage += outcome.points
             return
+        if failed_start and not is_unavoidable and (likeliest := outcome.suspects.get(failed_start.finding, [[]])[0]):
+            progress.fatal_points.append(likeliest[0].point)
+            has_finding = len(progress.fatal_points) > _MAX_FATAL_POINTS  # otherwise the next run gets further
         has_new_points = not set(outcome.points.tried).issubset(progress.coverage.tried)
         progress.is_promising = has_new_points and not has_finding
         progress.coverage += outcome.points
@@ -159,6 +176,10 @@ class PointSearch:
             for other in self._stored_progress(trial.subject, runs_alone if is_alone else list(POINT_RUNS)):
                 other.is_over = True
 
+    def _occurs_without_points(self, subject: int, damage: Damage) -> bool:
+        others = (other for other in self._state.sightings if other.key.subject == subject and not other.choice.points)
+        return any((other.damage.cause, other.damage.faults) == (damage.cause, damage.faults) for other in others)
+
     def _record_with_ballast(self, trial: Trial, outcome: RunOutcome, progress: PointProgress) -> None:
         """End these slow runs once they try no point that needs ballast for the first time."""
         names = [name for name, run in POINT_RUNS.items() if run.has_ballast]
@@ -173,3 +194,12 @@ class PointSearch:
 
     def _stored_progress(self, subject: int, names: Sequence[str]) -> list[PointProgress]:
         return [self._state.point_runs.setdefault(f"{subject} {name}", PointProgress()) for name in names]
+
+
+def _loses_power(name: str) -> bool:
+    return bool(POINT_RUNS[name].options.get("power"))
+
+
+def _failed_start(trial: Trial, outcome: RunOutcome) -> Damage | None:
+    """Return the worst damage of a run if it is that a replica could not start again."""
+    return next((worst for worst in damage_of(trial, outcome)[:1] if worst.cause.startswith(FAILED_START)), None)

@@ -31,12 +31,16 @@ class Repeats:
         self.regressions = list(regressions)
         """The runs that failed before, and that this invocation has not repeated yet."""
 
-    def isolations(self) -> Iterator[Trial]:
-        """Yield the runs that isolate a step or crash points, and the first repetitions at isolated points."""
+    def step_isolations(self) -> Iterator[Trial]:
+        trials = self._next_runs(self._state.distinct_findings())
+        return (trial for trial in trials if trial.purpose in ("control", "isolation"))
+
+    def point_isolations(self) -> Iterator[Trial]:
+        """Yield the runs that isolate crash points, and the first repetitions at isolated points."""
         for trial in self._next_runs(self._state.distinct_findings()):
             finding = self._state.findings[trial.number]
             is_at_points = finding.points and finding.points.crashes and finding.best.choice.points
-            if trial.purpose in ISOLATING or (is_at_points and finding.best.tried < _REPETITIONS_AT_ONCE):
+            if trial.purpose == "point isolation" or (is_at_points and finding.best.tried < _REPETITIONS_AT_ONCE):
                 yield trial
 
     def trials(self) -> Iterator[Trial]:

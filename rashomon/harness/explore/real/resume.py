@@ -268,6 +268,10 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
     for items in (state.runs, findings, state.sightings):
         for item in items:
             item.folder = str(directory.parent / Path(item.folder).name)
+    for executed in state.runs:
+        subject = subjects[executed.subject]
+        repeat = executed.due_repeat and fit_choice(executed.due_repeat, subject)
+        executed.due_repeat = None if repeat is None or subject.why_impossible(repeat) else repeat
     for event in state.moments:
         choice = fit_choice(event.seen_in, subjects[event.subject])
         if choice is None or event.trigger.keys() not in ({"log"}, {"file", "is"}):

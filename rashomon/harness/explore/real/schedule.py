@@ -5,14 +5,14 @@ one. For example, a search of a store with a leader begins like this, if run 4 h
 
     run    phase       faults                                  row
     1-4    opening     partition, crash, power loss, pause     patterns.openings_unless_long_outage_is_next
-    5      opening     a crash at each crash point             points.promising_trials
+    5      opening     a crash at each crash point             _promising_points
     6      opening     the leader is isolated for long         patterns.openings
     7-12   opening     other kinds, failovers, single outages  patterns.openings_unless_long_outage_is_next
     13     first pass  none, to try the second workload        patterns.first_tries
-    14     first pass  run 4 again                             repeats.of_worst_finding, every=4
-    15     first pass  a power loss at each crash point        points.promising_trials, every=3
+    14     first pass  run 4 again                             _of_worst_finding, every=4
+    15     first pass  a power loss at each crash point        _promising_points, every=3
     16-17  first pass  two further patterns                    patterns.first_pass
-    18     first pass  run 4 again                             repeats.of_worst_finding, every=4
+    18     first pass  run 4 again                             _of_worst_finding, every=4
 
 Run 15 does not repeat the finding, because that row gets only every fourth run. `Plan._opening` and `playbook.yaml` order the
 runs within a row. `--dry-run` prints the phase of each run, and omits the tests of values, which do not count as runs.
@@ -27,9 +27,11 @@ from itertools import chain
 from typing import NamedTuple
 
 from rashomon.harness.explore.real.confirmations import Confirmations
+from rashomon.harness.explore.real.consistency import may_fill_table
 from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.pattern_search import PatternSearch
 from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_search import PointSearch
 from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.repeats import Repeats
@@ -40,11 +42,17 @@ from rashomon.harness.explore.real.trigger_search import TriggerSearch
 
 _SHARE_FOR_REPETITIONS = 0.2
 """The last part of the budget, in which the repetitions of findings precede the remaining fault patterns."""
+_SHARE_BEFORE_BALLAST = 1 / 3
 
 
 def is_ending(used: float, limit: float | None) -> bool:
     """Return whether only the last part of a limit on the runs or the time is left."""
     return limit is not None and limit - used <= _SHARE_FOR_REPETITIONS * limit
+
+
+def is_ballast_due(used_minutes: float, minutes: float | None) -> bool:
+    """Return whether ballast must not wait any longer. The current run and the test of values still come before it."""
+    return minutes is not None and used_minutes >= _SHARE_BEFORE_BALLAST * minutes
 
 
 class ScheduleRow(NamedTuple):
@@ -88,7 +96,12 @@ class Scheduler:
         self.triggers = TriggerSearch(plans, state, self.points)
 
     def _table(
-        self, started: Collection[Purpose], running: Collection[Trial], is_budget_ending: bool, fits_opening: bool
+        self,
+        started: Collection[Purpose],
+        running: Collection[Trial],
+        is_budget_ending: bool,
+        fits_opening: bool,
+        needs_ballast: bool,
     ) -> dict[str, list[ScheduleRow]]:
         """Return the rows of each phase."""
         patterns, points, repeats, triggers = self.patterns, self.points, self.repeats, self.triggers
@@ -102,23 +115,25 @@ class Scheduler:
                 ScheduleRow(lambda: repeats.regressions),
             ],
             "targeted": [ScheduleRow(self.targeted_trials)],
+            "ballast": [ScheduleRow(self._ballast_trials, when=needs_ballast)],
             "opening": [
                 # These two find many bugs, but would keep a single cluster from the other kinds of fault for too long.
                 ScheduleRow(patterns.repeated_failovers, when=is_further_cluster),
-                ScheduleRow(points.promising_trials, when=is_further_cluster, every=5),
+                ScheduleRow(self._promising_points, when=is_further_cluster, every=5),
                 ScheduleRow(patterns.openings_unless_long_outage_is_next),
-                ScheduleRow(points.promising_trials, when="points" not in started),
+                ScheduleRow(self._promising_points, when="points" not in started),
                 ScheduleRow(patterns.openings),
             ],
             "first pass": [
-                ScheduleRow(points.promising_trials, when=is_single_replica, every=2),
+                ScheduleRow(repeats.point_isolations),
+                ScheduleRow(self._promising_points, when=is_single_replica, every=2),
                 # The rate of a finding must be known, because it decides how many repeats confirm a fix.
                 ScheduleRow(repeats.trials, when=is_budget_ending),
                 ScheduleRow(patterns.first_tries),
                 ScheduleRow(patterns.value_tests, when=knows_workloads),
-                ScheduleRow(repeats.of_worst_finding, every=4),
+                ScheduleRow(self._of_worst_finding, every=4),
                 ScheduleRow(patterns.of_untried_patterns, when=knows_workloads and is_budget_ending),
-                ScheduleRow(points.promising_trials, every=3),
+                ScheduleRow(self._promising_points, every=3),
                 ScheduleRow(triggers.trials, when="points" not in started and "moment" not in started),
                 ScheduleRow(patterns.first_pass, when=knows_workloads),
             ],
@@ -132,7 +147,7 @@ class Scheduler:
                 ScheduleRow(patterns.trials, when=knows_workloads),
             ],
             "no patterns left": [
-                ScheduleRow(points.promising_trials),
+                ScheduleRow(self._promising_points),
                 ScheduleRow(triggers.trials, when=knows_workloads),
                 ScheduleRow(repeats.reductions, when=knows_workloads),
             ],
@@ -145,18 +160,38 @@ class Scheduler:
         is_budget_ending: bool = False,
         fits_opening: bool = False,
         seconds_left: float = math.inf,
+        needs_ballast: bool = False,
     ) -> Trial | None:
         """Return the next run, or None if no source has one.
 
         `running` are the runs that are not recorded yet. `fits_opening` says whether the budget has room for the opening.
         """
         started = [*(run.purpose for run in self.state.runs), *(trial.purpose for trial in running)]
-        for phase, rows in self._table(started, running, is_budget_ending, fits_opening).items():
+        for phase, rows in self._table(started, running, is_budget_ending, fits_opening, needs_ballast).items():
             for row in rows:
                 if trial := row.next_trial(started, running):
                     trial = self.patterns.with_later_patterns(trial, running, seconds_left)
                     return replace(self._with_known_causes(trial), phase=phase)
         return None
+
+    def _ballast_trials(self) -> Iterator[Trial]:
+        """Yield the run with ballast, or the test of values that it waits for. Both have a system's first workload."""
+        for trial in self.patterns.value_tests():
+            if trial.choice.workload == next(iter(self.subjects[trial.subject].workloads)):
+                yield trial
+        yield from self.patterns.with_ballast()
+
+    def _promising_points(self) -> Iterator[Trial]:
+        """Yield the runs at crash points. Those with ballast are slow, so they leave the first pass to the others."""
+        for trial in self.points.promising_trials():
+            if not (trial.choice.ballast_mib and POINT_RUNS[trial.words].has_ballast and self.patterns.first_pass()):
+                yield trial
+
+    def _of_worst_finding(self) -> Iterator[Trial]:
+        """Yield the next run of the worst finding. It is not reduced while a planned run may fill a cell of the table."""
+        for trial in self.repeats.of_worst_finding():
+            if trial.purpose != "reduction" or not may_fill_table(self.state, self.patterns.first_pass()):
+                yield trial
 
     def _with_known_causes(self, trial: Trial) -> Trial:
         if trial in self.confirmations.pending:
@@ -165,5 +200,5 @@ class Scheduler:
         return replace(trial, absent_without_faults=tuple(absent))
 
     def targeted_trials(self) -> Iterator[Trial]:
-        """Yield the remaining runs of flows and steps, and those that isolate the step or the point of a finding."""
-        return chain(self.races.trials(), self.repeats.isolations(), self.steps.trials())
+        """Yield the remaining runs of flows and steps, and those that isolate the step of a finding."""
+        return chain(self.races.trials(), self.repeats.step_isolations(), self.steps.trials())

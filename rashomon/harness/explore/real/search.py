@@ -84,8 +84,9 @@ class Search(Scheduler):
         if is_counted and not is_repeated:
             self._count(trial, outcome)
         if trial.purpose != "flow" and add_findings(state, trial, outcome):
-            self.confirmations.add(Trial("confirmation", trial.subject, trial.choice))
+            self.confirmations.add(Trial("confirmation", trial.subject, trial.choice, number=len(state.runs) - 1))
         self.repeats.note_suspects(trial, outcome)
+        self.confirmations.drop_known()
 
     def _count(self, trial: Trial, outcome: RunOutcome) -> None:
         """Count a run toward its purpose."""

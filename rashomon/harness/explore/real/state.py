@@ -113,6 +113,8 @@ class Run(BaseModel):
     """The indexes of the findings that the run showed, except those of flows. Earlier versions did not store them."""
     doubted: list[Damage] = []
     """The damage that the run showed next to other clusters, and that has not recurred alone. The worst comes first."""
+    due_repeat: RunChoice | None = None
+    """The run with which the next invocation settles the doubts about this run."""
 
     def dismiss_stall(self) -> None:
         self.doubted = [damage for damage in self.doubted if damage.anomaly != NO_PROGRESS]
@@ -197,6 +199,8 @@ class PointProgress(BaseModel):
     """The reason of the latest run that saw no point."""
     is_over: bool = False
     """Whether such runs have no points, or only repeat a finding."""
+    fatal_points: list[str] = []
+    """For each run in which a replica could not start again, the likeliest point. Later runs avoid these points."""
 
 
 class SuspectedPoints(BaseModel):
@@ -459,7 +463,7 @@ class SearchState(BaseModel):
 
     def set_aside_earlier_doubts(self) -> None:
         """Keep a run that could not be checked, perhaps because the machine was busy, from deciding all later invocations."""
-        for run in self.runs:
+        for run in (run for run in self.runs if run.due_repeat is None):
             run.dismiss_stall()
             if not run.doubted:
                 run.set_aside = run.set_aside or "earlier"

@@ -38,7 +38,7 @@ class Trial:
     makes, or the anomalies that a regression run showed before.
     """
     number: int = 0
-    """The index of the planned run, trigger event or finding that this trial belongs to, depending on `purpose`."""
+    """The index of the planned run, trigger event, finding or recorded run of this trial, depending on `purpose`."""
     reaction: int = 0
     is_first_pass: bool = False
     """Whether the run comes from `Plan.first_pass`, and therefore has no `number`."""

@@ -7,10 +7,12 @@ difference.
 
 from __future__ import annotations
 
+import math
 import sys
 
 from rashomon.harness.checkers.guarantees import READS_CURRENT, guarantee_of
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.faults import AFTEREFFECT_NS
 from rashomon.harness.report.explanation.path_cause import (
     ELECTION,
     NOT_RECEIVED,
@@ -24,7 +26,7 @@ from rashomon.harness.report.explanation.stored_value import StoredValue
 from rashomon.harness.report.explanation.traffic import Stop, seconds
 from rashomon.harness.report.explanation.write_path import JUST_RESUMED_NS, WritePath, name_replicas
 from rashomon.harness.report.fault_kinds import faults_behind, stops_all
-from rashomon.harness.report.fault_timeline import has_no_majority
+from rashomon.harness.report.fault_timeline import cutting_off, has_no_majority
 
 _END_NS = sys.maxsize
 """A time after the run, but before the infinite arrival time of a lost message."""
@@ -46,9 +48,35 @@ def find_cause(path: WritePath) -> PathCause | None:
         _discarded if path.is_lost else _not_received,
     )
     cause = next(filter(None, (rule(path) for rule in rules)), None)
+    if cause and cause.kind == RESTART:
+        cause = _unless_rolled_back(path, cause)
     # An acknowledgment while replicas are being killed may be a wrong reaction to that, whatever they had stored.
     is_during_fault = any(fault.begun_at <= path.proved_ns <= fault.began for fault in path.value.traffic.faults)
     return cause._replace(kind="") if cause and cause.kind == RESTART and is_during_fault else cause
+
+
+def _unless_rolled_back(path: WritePath, restart: PathCause) -> PathCause:
+    """Keep a restart as the cause only if the write still existed then.
+
+    A replica that has acknowledged a write while it was cut off may give it up as soon as it reaches the others again.
+    """
+    states = path.run.states
+    partitions = cutting_off(path.value.traffic.faults, path.origin, path.peers, path.origin_ns, path.proved_ns)
+    healed_ns = min((fault.healing_at or math.inf for fault in partitions), default=math.inf)
+    stops = [stop for node in path.since_by_holder if (stop := states.restart(node, path.origin_ns, path.read_end_ns))]
+    if not stops or healed_ns > path.read_end_ns or any(_has_discarded(path, stop) for stop in stops):
+        return restart
+    if any(read.call_ns > healed_ns + AFTEREFFECT_NS for read in path.earlier_reads):
+        return restart
+    stop_ns = min(stop.time_ns for stop in stops)
+    phrase = f"{path.origin} acknowledged the write while it was cut off from the majority"
+    if states.has_roles:
+        takeovers = states.takeovers(partitions[0].begun_at, stop_ns)
+        is_deposed = any(other.replica != path.origin and other.noticed_ns <= stop_ns for other in takeovers)
+        return PathCause(phrase, kind=TOO_FEW_COPIES) if is_deposed else restart
+    if stop_ns < healed_ns:  # it had the write until the restart, but may also have kept it until the partition ended
+        return restart._replace(kind="")
+    return restart if path.is_majority(path.copies(stop_ns)) else PathCause(phrase)
 
 
 def _repeated_older(path: WritePath) -> PathCause | None:

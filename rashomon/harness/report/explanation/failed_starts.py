@@ -5,21 +5,27 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import PurePosixPath
 
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
 from rashomon.harness.checkers.run.liveness import CRASHED
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.report.explanation.path_cause import FAILED_START
 from rashomon.harness.systems.death import quoted_error
 from rashomon.harness.systems.log_text import readable
 from rashomon.harness.text import list_first
 
 _MAX_LISTED = 3
+_MIN_MESSAGE_WORDS = 2
+_SOURCE_FILE = re.compile(r"(\w+\.(?:rs|c|cc|cpp)):\d")
 _MAX_ERROR_WORDS = 20
 _VARIABLE_PARTS = re.compile(
     r"""
     (?<!\w)b?'[^']*' | "[^"\s]*" | \{.*          # quoted values and records
+    | ^(Caused\ by:|Exception\ in\ thread)       # the place of the error in a stack trace
+    | \[[^]\s"]*\]                               # threads and levels
     | [\w.-]*[\d/][\w./-]*                       # numbers, IDs and paths
     | \b(Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|AM|PM)\b
     """,
@@ -36,8 +42,9 @@ def explain_failed_starts(checks: Sequence[CheckResult], faults: Sequence[Record
             replica = finding.sentence.partition(" ")[0]
             is_later = (finding.prefix_end or 0) >= (fault.healing_at or 0)
             has_same_error = _without_digits(fault.healing_detail) in _without_digits(finding.sentence)
-            if replica in fault.targets and is_later and has_same_error:
-                return replace(finding, explanation=_explain(replica, fault, finding.sentence))
+            has_same_cause = "" != _cause_kind(finding.sentence) == _cause_kind(fault.healing_detail)
+            if replica in fault.targets and is_later and (has_same_error or has_same_cause):
+                return replace(finding, explanation=_explain(replica, fault, finding.sentence, faults))
         return finding
 
     # Another fault, such as a full disk or a wrong clock, may have kept the replica from starting.
@@ -77,20 +84,39 @@ def _names(error: str, file: str) -> bool:
     return bool(re.search(rf"(?<![\w.-]){escaped}(?![\w/-]|\.\w)", error))
 
 
-def _explain(replica: str, fault: RecordedInjection, error: str) -> MessageExplanation:
+def _survives_kills(replica: str, faults: Sequence[RecordedInjection]) -> bool:
+    """Return whether a replica has started after a kill. Otherwise any kill may be fatal, as with a stale lock file."""
+    kills = (fault for fault in faults if recorded_fault_traits(fault.fault).kills_target and replica in fault.targets)
+    return any(
+        kill.healing == "verified" and not (later.held and later.held.is_recovering) for kill, later in pairwise(kills)
+    )
+
+
+def _explain(
+    replica: str, fault: RecordedInjection, error: str, faults: Sequence[RecordedInjection]
+) -> MessageExplanation:
     facts = [fault.held.describe_as_last()] if fault.held else []
     cause = f"{replica} could not start again after {'a crash' if fault.held else f'{fault.fault} #{fault.number}'}"
+    effect = ""
     if any(_names(error, name) for name in fault.partial_files(replica)):
-        cause = f"{replica} could not start after a power loss had left a file partly written"
+        effect = "left a file partly written"
     elif lost := [f"{count:,} bytes of {name}" for name, count in _lost_files(replica, fault) if _names(error, name)]:
         loss = f"{replica} lost {list_first(lost, _MAX_LISTED)} that were not synced"
-        cause = f"{replica} could not start after a power loss had discarded its unsynced writes"
+        effect = "discarded its unsynced writes"
         facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error
+    if effect and _survives_kills(replica, faults):
+        cause = f"{replica} could not start after a power loss had {effect}"
     return MessageExplanation("", [], [], cause, facts, cause_kind=_cause_kind(error))
 
 
 def _cause_kind(sentence: str) -> str:
-    """Return the words of the replica's error that are the same on every replica and in every run."""
-    constant = _VARIABLE_PARTS.sub(" ", readable(quoted_error(sentence)))
+    """Return the words and the place of the replica's error, which are the same on every replica and in every run."""
+    line, callers = quoted_error(sentence)
+    constant = _VARIABLE_PARTS.sub(" ", readable(line))
     words = re.findall(r"\w+", constant)[:_MAX_ERROR_WORDS]
-    return f"failed start: {' '.join(words)}" if words else ""
+    if not words:
+        return ""
+    # Outer callers can depend on the number of replicas, but an exception without a message says too little by itself.
+    has_message = len(re.findall(r"\w[\w.]*", constant)) >= _MIN_MESSAGE_WORDS
+    places = [*_SOURCE_FILE.findall(line), *callers[: 1 if has_message else 2]]
+    return " in ".join([f"{FAILED_START}{' '.join(words)}", *places])

@@ -13,6 +13,8 @@ ELECTION = "election"
 RESTART = "restart"
 REPEATED_REQUEST = "repeated request"
 WRONG_ORDER = "wrong order"
+FAILED_START = "failed start: "
+"""The beginning of a kind that continues with the replica's error."""
 
 ALLOW_LAG = ("conditions", "staleness")
 """The checkers that allow a write to be acknowledged before it is replicated."""

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.explanation.traffic import Stop
-from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority
+from rashomon.harness.report.fault_timeline import RoleInterval, cutting_off
 
 _SAMPLING_NS = 600_000_000
 """How long a new role can remain unnoticed."""
@@ -82,11 +82,7 @@ class ReplicaStates:
 
     def is_isolated(self, replica: str, peers: Sequence[str], first_ns: float, last_ns: float) -> bool:
         """Return whether one fault separated a replica from the majority for the whole time between two others."""
-        return any(
-            recorded_fault_traits(fault.fault).outage_phrase and has_no_majority(replica, fault, peers)
-            for fault in self._faults
-            if fault.begun_at <= first_ns and last_ns <= (fault.ended or last_ns)
-        )
+        return bool(cutting_off(self._faults, replica, peers, first_ns, last_ns))
 
     def disk_failure(self, replica: str, time_ns: float) -> RecordedInjection | None:
         """Return a fault that made a replica's writes or syncs fail at a time. A slow disk does not count."""

@@ -143,10 +143,8 @@ class WrittenValues:
         write = self.write_by_tracer[tracer]
         return [
             operation
-            for operation in self.operations
-            if operation.key == write.key
-            and operation.type == "ok"
-            and write.call_ns <= (operation.return_ns or 0) <= last_ns
+            for operation in self._operations_by_key[write.key]
+            if operation.type == "ok" and write.call_ns <= (operation.return_ns or 0) <= last_ns
             if tracer in self._seen_by(operation)
         ]
 

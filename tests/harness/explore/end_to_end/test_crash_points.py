@@ -13,6 +13,7 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.harness.history.faults import find_injections
+from rashomon.harness.history.point_coverage import PointCoverage
 from tests.support import ROOT
 from tests.support.external_systems import skip_client_check
 from tests.support.file_store_runs import CAMPAIGN, DESCRIPTION, completed, run_until, verdict_of_checkers
@@ -57,6 +58,18 @@ def test_a_correct_store_survives_crashes_in_its_snapshots_and_recoveries(tmp_pa
     assert {(fault.proof, fault.healing) for fault in injections} == {("verified", "verified")}
     assert all(fault.held.is_recovering for fault in injections if "journal.new" in fault.held.call)
     assert all(f"`{fault.held.call}`" in fault.detail for fault in injections)
+
+
+def test_an_avoided_point_is_passed_while_the_others_are_tried(tmp_path):
+    avoided = "sync journal after write"
+    faults = [{"kill": {"trigger": {"call": "* journal", "avoided": avoided}, "for_seconds": 0.05}}]
+    _, history = run_until(
+        tmp_path, lambda history: len(completed(history, "heal")) >= 6, f"{STORE} none", faults=faults
+    )
+    coverage = PointCoverage.in_history(history)
+    assert coverage.tried
+    assert avoided not in coverage.tried
+    assert avoided in coverage.unselected
 
 
 def test_a_paused_replica_makes_its_call_afterwards(tmp_path):
