@@ -170,7 +170,7 @@ class Injector:
         planned, fault, injection = attempt.planned, attempt.fault, attempt.injection
         self.record("invoke", "heal", planned, **self._overall_effect(attempt))
         self._active.discard(planned.number)
-        began = timing.monotonic()
+        began = timing.monotonic() if hasattr(self._cluster, "await_restarts") else 0.0
         try:
             fault.heal(self._faults, injection or Injection(planned.fault, planned.number, (), "failed"))
         except Exception as error:

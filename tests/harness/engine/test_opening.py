@@ -28,7 +28,9 @@ def test_the_faults_wait_for_an_election_but_not_for_a_wrong_request(tmp_path, s
     changes = []
     nemesis = SimpleNamespace(plan=[], start=lambda triggered: changes.append(clients.activity.latest_change()))
     controls = PhaseControls(formation_seconds=600)
-    opening = Opening(spec, SimpleNamespace(history=history), controls, clients, nemesis, None, lambda: False)
+    opening = Opening(
+        spec, SimpleNamespace(history=history, restart_seconds=0), controls, clients, nemesis, None, lambda: False
+    )
     try:
         seconds = opening.start([])
     finally:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.analysis.analysis import analyze_saved_search
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.resume import STATE, find_resumption, new_state
@@ -84,7 +85,9 @@ def test_a_reduction_continues_where_it_was(fields, stage, tried):
 
 def test_a_search_is_listed_and_resumed_with_its_findings(tmp_path):
     path, resumption = resume(tmp_path, finding(anomalies=["stale read"]), shapes_with_findings=["0 all are restarted"])
-    assert [listed.sentence for listed in read_exploration(path, "").findings] == ["It is gone."]
+    assert read_exploration(path, "").status == "violation"
+    (listed,) = analyze_saved_search(resumption.state, path.parent).findings
+    assert "It is gone." in (listed.headline, *listed.observed)
     assert resumption.directory == path.parent
     assert [trial.choice.seed for trial in resumption.regressions] == [7, 8]
     (damage,) = resumption.state.findings[0].sightings
