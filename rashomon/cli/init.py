@@ -197,6 +197,8 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
         click.echo(f"wrote {', '.join(texts)}, which are not ready for a run; after the changes above:")
     else:
         click.echo(f"wrote {', '.join(texts)}; next:")
+    for variable in client.unset_variables:
+        click.echo(f"  export {variable}=...")
     if is_tried and not client.missing:
         click.echo(f"  rashomon explore {name}.yaml       # search for bugs")
     else:

@@ -89,9 +89,18 @@ class CommandExampleSender(ExampleSender):
         keys = {"port": self.port, "image_of": self._system.client_kind.image_of, **self._learned}
         return {name: value for name, value in keys.items() if value}
 
-    @property
-    def can_poll_role(self) -> bool:
-        return bool(self._learned["cpu_seconds"] <= _MAX_CPU_SECONDS_OF_ROLE)
+    def problem_of_polling(self, request: Mapping[str, Any], poll: Callable[[], object] | None = None) -> str | None:
+        cost = self._learned["cpu_seconds"]
+        if poll:
+            before = self._call(CPU_SECONDS) or 0.0
+            poll()
+            cost = ((self._call(CPU_SECONDS) or 0.0) - before) / len(self.replicas)
+        if "session" in request or cost <= _MAX_CPU_SECONDS_OF_ROLE:
+            return None
+        return (
+            f"takes {1000 * cost:.0f} ms of CPU time, which is too much to be sent twice a second: type it in a `session:`, "
+            "or use a program that starts faster"
+        )
 
     def unlikely_response(self, operation: Mapping[str, Any]) -> dict[str, Any]:
         return {"status": REPLY if "session" in operation else "exit 0", "like": ""}
@@ -166,7 +175,7 @@ class CommandExampleSender(ExampleSender):
         """Raise `ClosedPort` if a replica is still running, but has not listened for some time."""
         for replica, last_listened in self._last_listened.items():
             is_closed = self._port_by_replica[replica] not in self._listening[replica]
-            if is_closed and timing.monotonic() - last_listened > _REOPENING_SECONDS:
+            if is_closed and timing.monotonic() - last_listened > self.timings.cluster_limit(_REOPENING_SECONDS):
                 log = self._cluster.host.log_file(replica).read_text(encoding="utf-8", errors="replace")
                 ending = f"ends with: {last_lines(log, 2)}" if log.strip() else "is empty"
                 raise ClosedPort(
@@ -176,7 +185,7 @@ class CommandExampleSender(ExampleSender):
 
     def check_replicas(self) -> str | None:
         """Also find out how the program reaches a replica. Raises `BadInput` if it never does."""
-        deadline = timing.monotonic() + _CONTACT_SECONDS
+        deadline = timing.monotonic() + self.timings.cluster_limit(_CONTACT_SECONDS)
         # A piped request has two examples in one line.
         alike = {
             "session" in write.operation: write
@@ -311,7 +320,7 @@ class CommandExampleSender(ExampleSender):
         key = self.new_key()
         value = self.new_value()
         write = self.send(writer, section, "write", key, value)
-        deadline = timing.monotonic() + _REPLICATION_SECONDS
+        deadline = timing.monotonic() + self.timings.visibility_limit(_REPLICATION_SECONDS)
         while (read := self.send(reader, section, "read", key)).outcome.result != value:
             if timing.monotonic() > deadline:
                 return None

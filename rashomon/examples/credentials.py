@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
@@ -44,6 +45,13 @@ class Credentials:
             variable = f"{variable}_TOKEN_{len(self.known) + 1}"
         self.known.append(Credential(variable, value, origin))
         return True
+
+    def drop_stated(self, lines: Sequence[str]) -> None:
+        """Forget the credentials that some start lines spell out. They belong to the test cluster, and are no secret."""
+        text = escape_variables("\n".join(lines))
+        self.known = [
+            credential for credential in self.known if credential.is_set or not credential.pattern.search(text)
+        ]
 
     def as_variables(self, operation: dict[str, Any], *, is_command: bool = False) -> dict[str, Any]:
         """Return an operation that sends a variable in place of each credential."""

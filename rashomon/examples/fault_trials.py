@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from itertools import product
 
+from rashomon.examples.auxiliaries import find_auxiliaries
 from rashomon.examples.key_probe import KeyProbe, Unconfirmed, WrittenKey
 from rashomon.examples.queues import survey_queue
 from rashomon.examples.responses import FaultResponses
@@ -22,6 +23,11 @@ from rashomon.harness.history.response_patterns import is_of_command
 from rashomon.harness.systems.http.observed import ObservedResponse
 
 _FAILOVER_SECONDS = 5.0
+"""The limit for a store that starts quickly, and shows no sign of an election."""
+_AWAITED_FAILOVER_SECONDS = 15.0
+"""The limit if only a failover can confirm the user's request for the leader."""
+_ELECTION_SECONDS = 45.0
+"""The limit if the survivors talk to each other, as standbys without a failover do not. Common timeouts are up to 30 s."""
 _RESTART_SECONDS = 5.0
 _ISOLATION_SECONDS = 2.0
 _PAUSE_SECONDS = 0.2
@@ -39,41 +45,118 @@ class FaultTrials:
         self._writers: set[str] = set()
         self._without_effect: list[ObservedResponse] = []
         """The outputs of a new form for writes whose value no read has shown."""
+        self._first_responses: dict[str, float] = {}
+        """When each replica first responded to a write, since the latest kill or restart."""
+        self._first_writes: dict[str, float] = {}
+        """The same for the writes that were acknowledged."""
+        self._failover_seconds = 0.0
+        self._has_seen_talk = False
+        self._has_failed_over = False
+        """Whether another replica has taken writes without the victim."""
+        self._serving = {*healthy.writers, *healthy.readers}
+        """The replicas that have acknowledged a write or returned a value."""
+        self.measurements: list[tuple[str, str]] = []
+        """The title and the text of a line for each time that was measured."""
         self.responses = FaultResponses()
 
-    def crash(self, victim: str, while_down: Callable[[Sequence[str]], None]) -> None:
-        """Kill a replica and restart it. `while_down` gets the replicas that take writes without it."""
+    def crash(self, victim: str, while_down: Callable[[Sequence[str], float], None], needs_failover: bool) -> None:
+        """Kill a replica and restart it. `while_down` gets the replicas that take writes without it, and the failover time."""
         sender = self._sender
         survivors = [replica for replica in sender.replicas if replica != victim]
         with sender.killed(victim):
             if survivors:
-                degraded = self._await_service(survivors, _FAILOVER_SECONDS)
-                while_down(degraded.writers)
+                writers = self._await_failover(victim, survivors, needs_failover)
+                while_down(writers, self._failover_seconds)
+            sender.progress.begin(f"{victim} was killed, and is starting again")
+            began = self._begin_measuring()
         # A command may get its response from the victim through any replica, and may report a lost key like any error.
         self._may_lack_data = [victim] if sender.has_telling_errors else sender.replicas
+        limit_seconds = max(sender.timings.cluster_limit(_RESTART_SECONDS), self._failover_seconds)
+
+        def limit() -> float:
+            return limit_seconds if sender.is_running(victim) else _RESTART_SECONDS
+
         if sender.settings.get("chooses_server"):
-            self._await_writer(victim)
-        self._latest = self._await_service(sender.replicas, _RESTART_SECONDS)
+            self._await_writer(victim, limit)
+        self._latest = self._await_service(sender.replicas, limit)
         self._may_lack_data = {victim} - set(self._latest.readers)
+        self.measurements.append(("restart", self._describe_restart(victim, began)))
+
+    def _begin_measuring(self) -> float:
+        self._first_responses.clear()
+        self._first_writes.clear()
+        return timing.monotonic()
+
+    def _await_failover(self, victim: str, survivors: Sequence[str], is_needed: bool) -> list[str]:
+        """Return the replicas that take writes without the victim."""
+        sender = self._sender
+        sender.progress.begin(f"{victim} was killed, and no other replica has taken a write yet")
+        began = self._begin_measuring()
+        sender.take_used_links()
+        usual_seconds = _AWAITED_FAILOVER_SECONDS if is_needed else _FAILOVER_SECONDS
+        quiet_seconds = min(sender.timings.cluster_limit(usual_seconds), _ELECTION_SECONDS)
+
+        def limit() -> float:
+            self._has_seen_talk |= any(set(link) <= set(survivors) for link in sender.take_used_links())
+            return sender.timings.cluster_limit(_ELECTION_SECONDS) if self._has_seen_talk else quiet_seconds
+
+        writers = self._await_service(survivors, limit).writers
+        if writers and self._first_writes:
+            first = min(self._first_writes, key=self._first_writes.__getitem__)
+            self._failover_seconds = self._first_writes[first] - began
+            self._has_failed_over = True
+            text = f"{first} acknowledged a write {self._failover_seconds:.1f} s after {victim} was killed"
+        else:
+            text = f"none within {timing.monotonic() - began:.0f} s after {victim} was killed"
+        self.measurements.append(("failover", text))
+        return writers
+
+    def _describe_restart(self, victim: str, began: float) -> str:
+        times = self._first_writes if self._sender.settings.get("chooses_server") else self._first_responses
+        if victim not in times:
+            if not self._sender.is_running(victim):
+                return f"{victim} did not start again after a kill"
+            return f"{victim} did not respond within {timing.monotonic() - began:.0f} s of its start after a kill"
+        text = f"{victim} responded {times[victim] - began:.1f} s after it was started again"
+        reads = [read for read in self.responses.reads_after_restart if read.replica == victim]
+        is_serving = victim in (*self._latest.readers, *self._latest.writers)
+        return text if is_serving or not reads else f"{text}, with {reads[-1]}"
 
     def isolate(self) -> set[str]:
         """Cut all links between the replicas: first so that their requests fail at once, and then so that they time out.
 
         Returns the replicas that have still taken writes.
         """
+        self._sender.progress.begin("the replicas are cut off from each other, to see how they refuse requests")
         self._writers.clear()
         replicas = self._sender.replicas
         jobs = self._prepare_changes()
         jobs.append(partial(self._send_round, replicas))
+        # A leader steps down about as late as the others replace it.
+        step_down_seconds = self._failover_seconds if self._failover_seconds > _FAILOVER_SECONDS else 0.0
         with self._sender.cut_off(replicas, Mode.REFUSE):
-            deadline = timing.monotonic() + _ISOLATION_SECONDS
+            began = timing.monotonic()
             in_parallel(lambda send: send(), jobs)
-            while timing.monotonic() < deadline:
+            is_refusing = False
+            while timing.monotonic() - began < max(_ISOLATION_SECONDS, 0.0 if is_refusing else step_down_seconds):
                 timing.sleep(_PAUSE_SECONDS)
+                self._begin_measuring()
                 self._send_round(replicas)
+                is_refusing = len(self._first_responses) == len(replicas) and not self._first_writes
         with self._sender.cut_off(replicas, Mode.DROP):
             self._send_round(replicas)
         return self._writers
+
+    def auxiliaries(self) -> list[str]:
+        """Return the replicas that need no clients. Without a failover, they cannot be told from standbys."""
+        if not (self._has_failed_over and self._sender.has_fixed_replicas):
+            return []
+        forms = self._sender.forms
+        failures = responses_of([*self._healthy.ineffective_writes, *self._healthy.failed_reads])
+        results = forms.shapes([*self._healthy.acknowledgments, *responses_of(self._healthy.missing)])
+        # A replica that loses writes or reports missing keys serves its clients badly, which runs must see.
+        serving = self._serving | {response.replica for response in failures if forms.of(response).shape in results}
+        return find_auxiliaries(forms, serving, failures)
 
     def _prepare_changes(self) -> list[Callable[[], object]]:
         """Return a function for each delete and compare-and-set to send. Each has a key on which it should succeed."""
@@ -91,24 +174,26 @@ class FaultTrials:
         attempt = self._probe.change(f, written, replica)
         self.responses.by_change[f] += responses_of([attempt])
 
-    def _await_writer(self, replica: str) -> None:
+    def _await_writer(self, replica: str, limit: Callable[[], float]) -> None:
         """Collect the refusals of a starting replica. A program that chooses its server responds even before that start."""
-        deadline = timing.monotonic() + _RESTART_SECONDS
+        began = timing.monotonic()
         self._writers.discard(replica)
-        while replica not in self._writers and timing.monotonic() < deadline:
+        while replica not in self._writers and timing.monotonic() - began < limit():
             self._send_round([replica])
             timing.sleep(_PAUSE_SECONDS)
 
-    def _await_service(self, replicas: Sequence[str], seconds: float) -> Survey:
+    def _await_service(self, replicas: Sequence[str], limit: Callable[[], float]) -> Survey:
         """Send requests until the replicas serve them again. Return a survey of that state, which is empty after a timeout.
 
-        The wait continues while an acknowledgment has a constant number, because only some shards may have a new term.
+        `limit` returns the seconds to wait, as far as they are known. The wait also continues for a short time while an
+        acknowledgment has a constant number, because only some shards may have a new term.
         """
-        deadline = timing.monotonic() + seconds
+        began = timing.monotonic()
         latest = Survey()
-        while timing.monotonic() < deadline:
+        while timing.monotonic() - began < (_FAILOVER_SECONDS if latest.effective_writes else limit()):
             if self._send_round(replicas):
                 survey = self._take_survey(self._sender, self._probe.section, replicas, versions=1)
+                self._serving.update(survey.writers, survey.readers)
                 has_new_leader = not set(survey.writers) <= set(self._healthy.writers)
                 is_whole = len(replicas) == len(self._sender.replicas)
                 self._learn_varying(survey, only_counts=not (has_new_leader or is_whole))
@@ -132,6 +217,9 @@ class FaultTrials:
             ]
         attempts = in_parallel(lambda send: send(), jobs)
         writes = attempts[: len(replicas)]
+        self._serving.update(
+            self._writers, (read.replica for read in attempts[len(replicas) :] if sender.has_value(read))
+        )
         self.responses.by_change["write"] += responses_of(writes)
         for read in responses_of(read for read in attempts[len(replicas) :] if not sender.has_value(read)):
             is_suspect = read.replica in self._may_lack_data
@@ -143,15 +231,22 @@ class FaultTrials:
         key = self._sender.new_key()
         value = self._sender.new_value()
         write = self._probe.send("write", key, value, replica)
+        ended = timing.monotonic()
+        if write.response:
+            self._first_responses.setdefault(replica, ended)
         is_new = isinstance(write.outcome, PresumedOutcome)
         if is_new and self._probe.send("read", key, replica=replica).outcome.result == value:
             self.responses.stored += responses_of([write])
-            self._writers.add(replica)
+            self._note_writer(replica, ended)
         elif write.outcome.type == "ok" and not is_new:
-            self._writers.add(replica)
+            self._note_writer(replica, ended)
         elif is_new and write.response and is_of_command(write.response.status):
             self._without_effect.append(write.response)
         return write
+
+    def _note_writer(self, replica: str, time: float) -> None:
+        self._writers.add(replica)
+        self._first_writes.setdefault(replica, time)
 
     def _learn_varying(self, later: Survey, only_counts: bool) -> None:
         forms = self._sender.forms

@@ -87,7 +87,7 @@ class KeyProbe:
             self.write_key(key)
         value = self.sender.new_value()
         attempt = self.send("write", key, value)
-        deadline = timing.monotonic() + _EFFECT_SECONDS
+        deadline = timing.monotonic() + self.sender.timings.visibility_limit(_EFFECT_SECONDS)
         while attempt.outcome.type == "ok" and timing.monotonic() < deadline:
             for reader in dict.fromkeys([*self.writers, *self.sender.replicas]):
                 if self.send("read", key, replica=reader).outcome.result == value:
@@ -97,7 +97,7 @@ class KeyProbe:
 
     def read_until(self, written: WrittenKey, is_awaited: Callable[[Attempt], bool]) -> Attempt | None:
         """Read a key until a read is as awaited. Return that read, or None if none comes soon."""
-        deadline = timing.monotonic() + _EFFECT_SECONDS
+        deadline = timing.monotonic() + self.sender.timings.visibility_limit(_EFFECT_SECONDS)
         while not is_awaited(attempt := self._read(written)):
             if timing.monotonic() > deadline:
                 return None

@@ -109,7 +109,7 @@ def read_labelled(text: str, path: Path, program: str, is_own_host: Callable[[st
     reader.found.remarks += [
         f"line {example.line}: it goes to the same port of each replica as the other lines, and not to {example.port}"
         for example in reader.found.usable
-        if port and example.port not in (None, port)
+        if port and example.port not in (None, port) and example.label != "leader"
     ]
     return reader.found
 

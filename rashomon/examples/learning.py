@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -31,6 +31,7 @@ from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.text import shorten
 
 _MAX_QUOTED = 3
+_NO_CLIENTS = "they served nothing, even after a failover, and get only faults"
 
 
 @dataclass
@@ -48,6 +49,8 @@ class Lesson:
     credentials: Credentials = field(default_factory=Credentials, kw_only=True)
     outcome_lines: list[str] = field(default_factory=list, kw_only=True)
     """The lines of a command's output that looked like a log, until an experiment showed that they report a success."""
+    leader_port: int | None = field(default=None, kw_only=True)
+    """The port that the line `leader:` names, as the replicas see it."""
 
 
 @dataclass
@@ -63,6 +66,8 @@ class LearnedDescription:
     """A sentence that lists the requests of the experiments."""
     guesses: str = field(default="", kw_only=True)
     """The text of a file with the labelled lines, if they were guessed."""
+    measurements: list[str] = field(default_factory=list, kw_only=True)
+    """A line for each thing that was measured."""
     failure: str = field(default="", kw_only=True)
     """Why no example works. There is no description then."""
 
@@ -135,22 +140,27 @@ def _experiment(
     for f, change in changes.by_function.items():
         probe = probe.describing(f, change.operation(forms).keys, change.candidate.needs_strings)
     roles = RoleSearch(sender, lesson.host_names, requests.creation)
-    if len(sender.replicas) > 1 and sender.can_poll_role:
-        roles.examine(lesson.lines, meanings, survey.writers)
+    if len(sender.replicas) > 1:
+        roles.examine(lesson.lines, meanings, survey, lesson.leader_port)
     trials = FaultTrials(probe, survey, requests.is_queue)
     if sender.can_inject_faults and not meanings.problems:
-        trials.crash(roles.leader or survey.writers[0], roles.examine_failover)
+        trials.crash(roles.leader or survey.writers[0], roles.examine_failover, roles.needs_failover)
         if len(sender.replicas) > 1:
             roles.examine_isolation(trials.isolate())
             sender.examine_fallback(probe.section)
 
-    meanings = ResponseMeanings(forms, requests.section, survey, trials.responses, requests.is_queue)
+    auxiliaries = trials.auxiliaries()
+    faults = trials.responses.without(auxiliaries)
+    survey = survey.without_failures_of(auxiliaries)
+    for change in changes.by_function.values():
+        change.ineffective = [response for response in change.ineffective if response.replica not in auxiliaries]
+    meanings = ResponseMeanings(forms, requests.section, survey, faults, requests.is_queue)
     for change in changes.by_function.values():
         meanings.read.lists["missing"] += forms.entries(change.deleted)
     operations = {
         "write": meanings.write,
         "read": meanings.read,
-        **changes.operations(forms, meanings, trials.responses),
+        **changes.operations(forms, meanings, faults),
     }
     if outcome_lines := sender.ignored_outcomes(operations):
         raise _OutcomeIgnored(*outcome_lines)
@@ -160,7 +170,7 @@ def _experiment(
         meanings.problems += complete_write(meanings.write, requests.creation, forms, meanings.unacknowledged)
     if requests.is_queue:
         operations = as_queue(operations)
-    role = roles.role
+    role = roles.choose(auxiliaries)
     described = operations | ({"role": role.operation} if role else {})
     for operation in described.values():
         operation.request = lesson.credentials.as_variables(
@@ -175,25 +185,36 @@ def _experiment(
         ]
     lines = [
         *([DELIVERY_LINE] if requests.is_queue else []),
+        *([_line(0, "without_clients", auxiliaries, _NO_CLIENTS)] if auxiliaries else []),
         *_description_lines(sender.section_name, general, described, role),
         *(_comment(problem).lstrip() for problem in meanings.problems),
     ]
     summary = [
         *_setup_summary(sender),
         *_summary(operations, changes.left_out, meanings, role),
-        *_unused_lines(sender, lesson.lines, requests, role),
+        *_unused_lines(lesson.lines, requests, role, roles.problem),
+        *([("no clients", f"{', '.join(auxiliaries)}: {_NO_CLIENTS}")] if auxiliaries else []),
         *sender.summary(),
+    ]
+    measurements = [
+        *sender.timings.summary(survey.writers, sender.replicas, sender.can_inject_faults),
+        *trials.measurements,
     ]
     learned = LearnedDescription(
         "".join(f"{line}\n" for line in lines),
-        [f"{name:<13}{redact(text)}" for name, text in summary],
+        _as_table(summary),
         meanings.problems,
         has_delete="delete" in operations,
         sent=redact(_describe_sent(sender)),
+        measurements=_as_table(measurements),
     )
     if lesson.lines.are_guessed:
         learned.guesses = format_file(_confirmed(sender, lesson.lines, requests, changes, role), lesson.credentials, {})
     return learned, requests.write if meanings.problems and not survey.is_replicated else None
+
+
+def _as_table(rows: Iterable[tuple[str, str]]) -> list[str]:
+    return [f"{title:<13}{redact(text)}" for title, text in rows]
 
 
 def _confirmed(
@@ -228,16 +249,14 @@ def _setup_summary(sender: ExampleSender) -> Iterator[tuple[str, str]]:
 
 
 def _unused_lines(
-    sender: ExampleSender, lines: LabelledLines, requests: WorkingRequests, role: LearnedRole | None
+    lines: LabelledLines, requests: WorkingRequests, role: LearnedRole | None, role_problem: str
 ) -> Iterator[tuple[str, str]]:
     """Yield the title and the text of a line for each labelled request that has turned out to be of no use."""
     if lines.shown("create") and lines.shown("write") and not requests.creation:
         unused = "write" if requests.write.example.label == "create" else "create"
         yield unused, f"left out: line {requests.write.example.line} both creates and changes a key"
     if lines.shown("leader") and not _used_for_role(lines, role):
-        reason = (
-            "singles out no replica" if sender.can_poll_role else "takes too much CPU time to be sent twice a second"
-        )
+        reason = "singles out no replica" if len(lines.candidates("leader")) != 1 else role_problem
         yield "leader", f"left out: line {lines.shown('leader')[0].line} {reason}"
 
 
@@ -249,7 +268,9 @@ def _description_lines(
     section: str, general: dict[str, Any], operations: dict[str, LearnedOperation], role: LearnedRole | None
 ) -> Iterator[str]:
     if role:
-        yield _line(0, "leader_role", role.leader_role, role.evidence)
+        yield from (
+            _line(0, key, value, role.evidence if key == "leader_role" else "") for key, value in role.keys.items()
+        )
     yield f"{section}:"
     yield from (_line(1, name, value) for name, value in general.items())
     yield "  operations:"

@@ -46,7 +46,7 @@ def _drain(
 ) -> list[Attempt]:
     """Dequeue at the replicas in turn, until none returns a value and the `awaited` values have had time to arrive."""
     attempts: list[Attempt] = []
-    deadline = timing.monotonic() + _DELIVERY_SECONDS
+    deadline = timing.monotonic() + sender.timings.visibility_limit(_DELIVERY_SECONDS)
     while True:
         latest = [sender.send(replica, section, "read", key) for replica in replicas]
         attempts += latest

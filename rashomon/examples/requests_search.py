@@ -25,10 +25,11 @@ from rashomon.harness.systems.executables.http_operations import base64_of
 from rashomon.harness.systems.http.observed import ObservedResponse
 
 SEARCH_SECONDS = 40.0
-"""The time that the cluster has to elect a leader, from when all replicas respond."""
+"""The time that the cluster has to elect a leader, from when all replicas respond. A slow start prolongs it."""
 _HOPELESS_SECONDS = 10.0
 """The time after which a request counts as wrong if the replicas only find fault with it."""
 _ROUND_PAUSE_SECONDS = 0.3
+_MAX_VISIBILITY_SECONDS = 6.0
 _UNAVAILABLE = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 
 
@@ -40,6 +41,8 @@ class _WriteTrial:
     variation: Variation
     attempts: list[Attempt] = field(default_factory=list)
     first_read: Attempt | None = None
+    pause_seconds: float = 0.0
+    """The time between the write and that read."""
     problem: str = ""
     """Why the write is of no use, although its status reported a success."""
 
@@ -58,6 +61,7 @@ class RequestSearch:
         writes = lines.first_writes
         self._trials = [_WriteTrial(write, variation) for write in writes for variation in variations_of(write)]
         self._began = timing.monotonic()
+        self._limit_seconds = sender.timings.cluster_limit(SEARCH_SECONDS)
 
     @property
     def _seconds(self) -> float:
@@ -71,17 +75,17 @@ class RequestSearch:
         """
         likeliest = self._trials[0]
         limit = 1
-        while self._seconds < SEARCH_SECONDS:
+        while self._seconds < self._limit_seconds:
             if death := self._sender.check_replicas():
                 raise BadInput(death)
             if likeliest.attempts or not self._lines.are_guessed:  # a guessed setup may be unnecessary
-                self._sender.set_up(self._lines, SEARCH_SECONDS)
-            has_waited = self._seconds > (_HOPELESS_SECONDS if likeliest.is_rejected else SEARCH_SECONDS / 2)
+                self._sender.set_up(self._lines, self._limit_seconds)
+            has_waited = self._seconds > (_HOPELESS_SECONDS if likeliest.is_rejected else self._limit_seconds / 2)
             own = [trial for trial in self._trials if trial.write.example is likeliest.write.example]
             others = [trial for trial in self._trials if trial not in own] if has_waited else []
             trials = [likeliest, *others, *own[1:]][:limit]
             for trial in trials:
-                if self._seconds < SEARCH_SECONDS and (found := self._try(trial)):
+                if self._seconds < self._limit_seconds and (found := self._try(trial)):
                     return self._most_likely(found, trial)
                 statuses = _UNAVAILABLE if self._seconds > _HOPELESS_SECONDS else range(500, 600)
                 if self._sender.has_telling_errors and likeliest.has_only(statuses):
@@ -112,19 +116,33 @@ class RequestSearch:
             lambda replica: sender.send(replica, section, "write", key_by_replica[replica], value), sender.replicas
         )
         writers = [attempt.replica for attempt in trial.attempts if attempt.outcome.type == "ok"]
+        written_seconds = sender.timings.seconds
+        if not sender.timings.first_write_seconds:
+            sender.progress.begin(f"no write has worked yet ({trial.attempts[0]})")
         if not writers:
             return None
-        # A store that applies its writes late gets more time in later rounds.
-        is_repeated = trial is self._trials[0] and trial.first_read
-        timing.sleep(REPLICATION_SECONDS if is_repeated else _ROUND_PAUSE_SECONDS)
+        trial.pause_seconds = self._pause_before_read(trial)
+        timing.sleep(trial.pause_seconds)
         trial.first_read = None
         for found in self._reads_that_show(trial, {writer: key_by_replica[writer] for writer in writers}, value):
+            sender.timings.first_write_seconds = sender.timings.first_write_seconds or written_seconds
+            sender.progress.begin("trying the requests on the healthy cluster")
+            if trial.pause_seconds > REPLICATION_SECONDS:
+                sender.timings.visibility_seconds = trial.pause_seconds
             try:
                 is_queue = found.read.example.label == "dequeue" or found.consumes(sender)
                 return confirm_queue(sender, found) if is_queue else self._with_change(found)
             except Unconfirmed as problem:
                 trial.problem = str(problem)
         return None
+
+    def _pause_before_read(self, trial: _WriteTrial) -> float:
+        """Give a store that applies its writes late more time in each round. Guessed lines need that time for other guesses."""
+        if trial is not self._trials[0] or not trial.first_read:
+            return max(_ROUND_PAUSE_SECONDS, self._sender.timings.visibility_seconds)
+        if self._lines.are_guessed or trial.problem or trial.first_read.response is None:
+            return max(REPLICATION_SECONDS, self._sender.timings.visibility_seconds)
+        return min(max(REPLICATION_SECONDS, 2 * trial.pause_seconds), _MAX_VISIBILITY_SECONDS)
 
     def _with_change(self, found: WorkingRequests) -> WorkingRequests:
         """Complete requests that work for a new key, so that they also work for an existing one. Raises `Unconfirmed`."""
@@ -150,7 +168,7 @@ class RequestSearch:
         for read in self._lines.reads(trial.write):
             requests = WorkingRequests(trial.write, trial.variation, read)
             for writer, reader in pairs:
-                if self._seconds > SEARCH_SECONDS and trial.first_read:
+                if self._seconds > self._limit_seconds and trial.first_read:
                     return
                 attempt = self._sender.send(reader, requests.section, "read", key_by_writer[writer])
                 trial.first_read = trial.first_read or attempt
@@ -202,7 +220,7 @@ class RequestSearch:
         if self._is_hopeless():
             return f"{start}. The examples may be for another version or port: correct them, or use --port"
         return (
-            f"no replica accepted a write within {SEARCH_SECONDS:g} s: {start}. {self._sender.quote_steps()}"
+            f"no replica accepted a write within {self._limit_seconds:.0f} s: {start}. {self._sender.quote_steps()}"
             "If the replicas have to be joined first, do that in the start commands or in a job of the Compose file"
             f"{self._sender.advice_on_failure}"
         )

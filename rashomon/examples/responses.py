@@ -6,7 +6,7 @@ the symptom of a bug is not listed, so that runs read it in both ways.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from itertools import cycle
@@ -50,13 +50,20 @@ class FaultResponses:
     reads_after_restart: list[ObservedResponse] = field(default_factory=list)
     """The same from the restarted replica, which may have lost the key."""
 
+    def without(self, replicas: Collection[str]) -> FaultResponses:
+        def of_others(responses: list[ObservedResponse]) -> list[ObservedResponse]:
+            return [response for response in responses if response.replica not in replicas]
+
+        by_change = {f: of_others(responses) for f, responses in self.by_change.items()}
+        return FaultResponses(by_change, self.stored, of_others(self.failed_reads), of_others(self.reads_after_restart))
+
 
 def survey_until_settled(sender: ExampleSender, section: dict[str, Any], is_queue: bool = False) -> Survey:
     """Survey the replicas until two surveys agree and leave no doubt, or the cluster has had time to settle.
 
     Raises `BadInput` if no write takes effect any more.
     """
-    deadline = timing.monotonic() + _SETTLING_SECONDS
+    deadline = timing.monotonic() + sender.timings.cluster_limit(_SETTLING_SECONDS)
     survey = survey_queue if is_queue else take_survey
     first = previous = survey(sender, section, sender.replicas, _VERSIONS)
     versions = cycle([_VERSIONS - 1, _VERSIONS])  # one of the two surveys can be shorter
@@ -64,6 +71,8 @@ def survey_until_settled(sender: ExampleSender, section: dict[str, Any], is_queu
         timing.sleep(_PAUSE_SECONDS)
         oldest = [write for write in first.effective_writes if write.version == 1]
         latest = survey(sender, section, sender.replicas, next(versions), oldest)
+        if {read.replica for read in previous.failed_reads} & (set(latest.readers) - set(previous.readers)):
+            sender.timings.replicated_seconds = sender.timings.seconds
         both = previous + latest
         is_late = timing.monotonic() > deadline
         if latest.effective_writes:

@@ -11,10 +11,13 @@ from typing import Any, NamedTuple
 
 from rashomon.examples.forms import LearnedOperation, StoreForms
 from rashomon.examples.lines import Candidate, LabelledLines, request_of
+from rashomon.examples.progress import Progress
+from rashomon.examples.timings import Timings
 from rashomon.faults import timing
 from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link, Mode, all_links
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.kinds import make_cluster
+from rashomon.harness.clusters.networks.namespaces import Namespaces
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems import setup_requests
 from rashomon.harness.systems.client import RequestId
@@ -84,6 +87,8 @@ class ExampleSender:
         self.is_tls = bool(self._system.http and self._system.http.tls)
         self._sent: list[str] = []
         self.forms = StoreForms()
+        self.timings = Timings()
+        self.progress = Progress()
         self.response_by_request: dict[str, str] = {}
         """What each `request_of` an operation has got: its last success by status, or else its last error."""
         self._successful_requests: set[str] = set()
@@ -96,13 +101,28 @@ class ExampleSender:
     @contextmanager
     def started(self) -> Iterator[None]:
         """Start the cluster, and wait until each replica responds to HTTP. Raises `ClusterError`."""
-        with self._cluster:
+        self.timings.began = timing.monotonic()
+        with self.progress.shown(), self._cluster:
             self._cluster.begin_run(self._run, seed=0)
+            self.timings.started_seconds = self.timings.seconds
             yield
 
     @property
     def can_inject_faults(self) -> bool:
         return not self._system.is_attached
+
+    @property
+    def has_fixed_replicas(self) -> bool:
+        """Whether the description determines the number of replicas, so that it can name some of them."""
+        return self._system.replicas is not None
+
+    def is_running(self, replica: str) -> bool:
+        return self._cluster.state(replica) != "down"
+
+    def take_used_links(self) -> list[Link]:
+        """Return the links that have carried a packet since the previous call."""
+        network = self._cluster.network
+        return network.wire.take_used_links() if isinstance(network, Namespaces) else []
 
     def quote_steps(self) -> str:
         return self._cluster.scripts.quote_steps()
@@ -142,10 +162,46 @@ class ExampleSender:
         """The keys of the section that say how to reach the replicas."""
         return {"port": self.port, **({"tls": True} if self.is_tls else {})}
 
-    @property
-    def can_poll_role(self) -> bool:
-        """Whether a run can afford to ask each replica for its role twice a second."""
-        return True
+    def ports_like(self, port: int) -> list[int] | None:
+        """Return each replica's port with the same purpose as a port of some replica, or None if no replica has that port.
+
+        A replica without such a port gets that of its clients.
+        """
+        if not self.can_inject_faults:  # other ports of these hosts may belong to other services
+            return None
+        listening = {replica: self._ports_of(replica) for replica in self.replicas}
+        if (owner := next((replica for replica in listening if port in listening[replica]), None)) is None:
+            return None
+        rank = listening[owner].index(port)
+
+        def counterpart(replica: str) -> int:
+            own = listening[replica]
+            usual = self._port_by_replica[replica]
+            at_same_distance = usual + port - self._port_by_replica[owner]
+            at_same_rank = own[rank : rank + 1] if len(own) == len(listening[owner]) else []
+            return next(other for other in [port, at_same_distance, *at_same_rank, usual] if other in (*own, usual))
+
+        return list(map(counterpart, self.replicas))
+
+    def distinct_ports(self) -> list[list[int]]:
+        """Return the lists of ports by which the replicas can name each other, because each has another port."""
+        if not isinstance(self.port, list):
+            return []
+        lists = filter(None, map(self.ports_like, self._ports_of(self.replicas[0])))
+        return [ports for ports in lists if len(set(ports)) == len(ports)]
+
+    def _ports_of(self, replica: str) -> list[int]:
+        is_known = bool(self._system.description.start and self._may_use_any_port)
+        return sorted(self._likely_ports[replica] if is_known else self._cluster.host.listening_ports(replica))
+
+    def problem_of_polling(self, request: Mapping[str, Any], poll: Callable[[], object] | None = None) -> str | None:
+        """Return why a run cannot send a request to each replica twice a second, or None.
+
+        `poll` sends the request to each replica. Without it, the request costs as much as a write.
+        """
+        if poll:
+            poll()
+        return None
 
     def examine_client(self, section: Mapping[str, Any], writer: str, reader: str) -> bool:
         """Find out more about the client, once a section has a write and a read that work at these replicas.
@@ -222,7 +278,7 @@ class ExampleSender:
         self._sent.append(section["operations"][f]["request"])
         seconds = setup_requests.TIMEOUT_SECONDS if f == "setup" else self.timeout_seconds
         try:
-            with closing(self._client({**section, **self.settings})) as client:
+            with closing(self._client({**self.settings, **section})) as client:
                 client.open(replica, seconds)
                 attempt = self._invoke(client, replica, f, key, value)
         except OSError as error:

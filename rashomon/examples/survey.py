@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from rashomon.examples.sender import Attempt, ExampleSender
@@ -38,6 +38,13 @@ class Survey:
 
     def __add__(self, other: Survey) -> Survey:
         return Survey(**{name: items + vars(other)[name] for name, items in vars(self).items()})
+
+    def without_failures_of(self, replicas: Collection[str]) -> Survey:
+        return replace(
+            self,
+            ineffective_writes=[write for write in self.ineffective_writes if write.replica not in replicas],
+            failed_reads=[read for read in self.failed_reads if read.replica not in replicas],
+        )
 
     @property
     def acknowledgments(self) -> list[ObservedResponse]:
@@ -112,7 +119,7 @@ def _read_keys(
         attempt = read_by_key[write.key] = sender.send(replica, section, "read", write.key)
         return None if attempt.response is None else attempt.outcome.result == write.value
 
-    read_back(writes, read, _REPLICATION_SECONDS)
+    read_back(writes, read, sender.timings.visibility_limit(_REPLICATION_SECONDS))
     return read_by_key
 
 

@@ -98,7 +98,7 @@ class WorkingRequests:
 
     def await_value(self, sender: ExampleSender, key: str, value: int) -> Attempt:
         """Return the first read that shows a value, or the last one that was tried."""
-        deadline = timing.monotonic() + REPLICATION_SECONDS
+        deadline = timing.monotonic() + sender.timings.visibility_limit(REPLICATION_SECONDS)
         while True:
             read = sender.send(self.reader, self.section, "read", key)
             if read.outcome.result == value or timing.monotonic() > deadline:

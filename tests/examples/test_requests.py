@@ -132,6 +132,7 @@ def test_a_credential_stays_in_a_variable(learn, tmp_path, monkeypatch, option, 
     learn("MY_SECRET=made-up-77\n" + PLAIN.replace("curl", f"curl {option}"), quirk)
     assert "made-up-77" not in (tmp_path / "store.yaml").read_text() + learn.output
     assert f"set the environment variable {variable}" in learn.output
+    assert f"export {variable}=" in learn.output
     monkeypatch.setenv(variable, "made-up-77")
     with session_of(make_system(str(tmp_path / "store.yaml"))) as session:
         assert [call(session, "write", 5), call(session, "read")] == [{"ok": None}, {"ok": 5}]

@@ -56,6 +56,8 @@ class NewClient:
     """Whether the operations are meant to work as they are, unless something is `missing`."""
     variables: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False)
     """The credentials that the client reads from the environment."""
+    unset_variables: list[str] = field(default_factory=list, kw_only=True)
+    """The names of those that the user has yet to set."""
 
 
 def http_client(name: str, ports: Ports, requests: Mapping[str, str], start: ReplicaSetup) -> NewClient:

@@ -67,6 +67,7 @@ def client_from_examples(
     if program:
         _check_program(program, start)
     found = _find_in_file(path, start, program)
+    found.credentials.drop_stated([line.run for line in start.lines])
     learn_secrets(credential.value for credential in found.credentials.known)
     _list(f"Left out of {path}:", found.left_out)
     _list("Not sent as written:", found.remarks)
@@ -96,9 +97,12 @@ def client_from_examples(
         advice = f". {_ask_to_correct(name, learned.guesses)}" if learned.guesses else ""
         raise BadInput(learned.failure + advice)
     remarks = [f"{visible(learned.sent)}.", "Learned:", *(f"  {visible(line)}" for line in learned.summary)]
+    remarks += ["Measured:", *(f"  {visible(line)}" for line in learned.measurements)]
+    unset_variables = []
     for credential in found.credentials.known:
         if re.search(rf"\${credential.variable}\b", learned.text) and not credential.is_set:
             remarks.append(f"Before a run, set the environment variable {credential.variable} to {credential.origin}.")
+            unset_variables.append(credential.variable)
     if learned.guesses:
         file = _write_guesses(name, learned.guesses)
         remarks.append(f"If a request is wrong, correct {file}, remove the other new files, and use --examples {file}.")
@@ -106,6 +110,7 @@ def client_from_examples(
     client = NewClient(learned.text, remarks=remarks, missing=missing, workloads=DELETES if learned.has_delete else "")
     client.is_complete = True
     client.variables = {credential.variable: credential.value for credential in found.credentials.known}
+    client.unset_variables = unset_variables
     return client
 
 
@@ -240,12 +245,22 @@ def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> Learn
             not port,
             hosts,
             credentials=found.credentials,
+            leader_port=_leader_port(start, lines),
         )
         if runner := runner_for_systems([name], [], _say):
             from rashomon.harness.runner.calls import call  # the Docker SDK is slow to import
 
             return call(runner, learn, lesson)
         return learn(lesson)
+
+
+def _leader_port(start: ReplicaSetup, lines: LabelledLines) -> int | None:
+    """Return the port of the line `leader:`, as the replicas see it, unless it is that of the write."""
+    port = next((example.port for example in lines.shown("leader")), None)
+    if port in (None, lines.first_writes[0].example.port):
+        return None
+    published = (published_ports(service.keys) for service in (start.compose.replicas if start.compose else ()))
+    return next((targets[port] for targets in published if port in targets), port)
 
 
 def _stated_ports(lines: LabelledLines) -> list[int]:

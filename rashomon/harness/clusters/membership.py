@@ -9,6 +9,7 @@ from typing import Literal
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import MemberChange
+from rashomon.faults.targets import AUXILIARY
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.systems.member_changes import CHANGE_REQUEST_TIMEOUT_SECONDS, request_until_confirmed
 from rashomon.node.protocol import SERVER, SPARE
@@ -31,7 +32,8 @@ class ClusterMembership:
         self._known_members = ()
 
     def part(self, replica: str) -> str:
-        return self._replicas.system.parts.get(replica, SERVER)
+        system = self._replicas.system
+        return system.parts.get(replica) or (SERVER if system.serves_clients(replica) else AUXILIARY)
 
     @property
     def known_members(self) -> tuple[str, ...]:

@@ -152,7 +152,8 @@ class ReplicaSet:
             if status is not None and options not in self._working_options:
                 self._working_options.append(options)
         else:
-            status = {"role": self.system.parts[replica], AUXILIARY: True} if self.state(replica) == "up" else None
+            part = self.system.parts.get(replica, AUXILIARY)
+            status = {"role": part, AUXILIARY: True} if self.state(replica) == "up" else None
         self._last_statuses[replica] = status
         if status is not None:
             self._restart_doubts.pop(replica, None)

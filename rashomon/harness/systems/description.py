@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import re
 from pathlib import Path
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.command.description import CommandDescription
-from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, HttpDescription
+from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, HttpDescription, Ports
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
@@ -32,6 +32,7 @@ _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 _LEADER = "leader"
 _FOLLOWER = "follower"
 PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
+ReplicaName = Annotated[str, Field(pattern=r"^n[1-9]\d*$")]
 
 
 class Description(BaseModel):
@@ -222,6 +223,19 @@ class Description(BaseModel):
         "With this key, faults can use the target `leader`, and `clients: {mode: leader}` sends all operations to the leader. "
         "If a sharded system has several leaders, faults target one of them. By default, no replica is treated as the leader.",
     )
+    role_port: Ports | None = Field(
+        default=None,
+        description="The port for the `role` of `http` or `command`, or a list of ports, if it is not that of the clients.",
+    )
+    role_from: list[ReplicaName] = Field(
+        default=[],
+        description="The replicas that are asked for the leader's name on behalf of each replica, such as Sentinels. The first "
+        "response counts. Not allowed with `run` or `kinds`.",
+    )
+    without_clients: list[ReplicaName] = Field(
+        default=[],
+        description="The replicas that get faults but no clients, such as Sentinels. With `kinds`, use `clients: false`.",
+    )
     consistency: Literal["linearizable", "eventual"] = Field(
         default="linearizable",
         description="What the system promises for single operations. With `eventual`, stale reads are only measured, while "
@@ -318,11 +332,17 @@ class Description(BaseModel):
     def lists_by_key(self) -> dict[str, list[Any]]:
         """The keys that have an entry for each replica."""
         ports = {"http.port": self.http and self.http.port, "command.port": self.command and self.command.port}
-        values = {**ports, "leader_role": self.leader_role}
+        values = {**ports, "leader_role": self.leader_role, "role_port": self.role_port}
         return {key: value for key, value in values.items() if isinstance(value, list)}
 
     def problem_of_lists(self, replicas: int) -> str | None:
-        """Return a message if a key that has an entry for each replica has too few."""
+        """Return a message if a key lists too few replicas, or the wrong ones."""
+        names = {f"n{number}" for number in range(1, replicas + 1)}
+        for key in ("role_from", "without_clients"):
+            if unknown := sorted(set(getattr(self, key)) - names):
+                return f"`{key}` lists {unknown[0]}, but the last replica is n{replicas}: remove it"
+        if names == set(self.without_clients):
+            return "`without_clients` lists all replicas: remove those that serve clients"
         for key, value in self.lists_by_key.items():
             if len(value) < replicas:
                 return f"`{key}` lists only {len(value)} of {replicas} replicas: add the others, or use fewer replicas"
@@ -335,6 +355,18 @@ class Description(BaseModel):
                 "a system needs exactly one of `client` (a class, as `file.py:Class`), `http` (HTTP requests) and "
                 "`command` (a client program)"
             )
+        return self
+
+    @model_validator(mode="after")
+    def _can_ask_for_roles(self) -> Description:
+        for key in ("role_from", "without_clients") if self.run or self.kinds else ():
+            if getattr(self, key):
+                raise validation_error("this key needs `start`, `compose` or `addresses`: use `kinds` instead", key)
+        if self.role_from and not (isinstance(self.leader_role, list) or "$ME" in str(self.leader_role)):
+            raise validation_error("`role_from` needs a `leader_role` with `$ME` or a list: add it", "role_from")
+        section = self.http or self.command
+        if self.role_port and not (section and "role" in section.operations):
+            raise validation_error("neither `http` nor `command` has a `role`: remove this key", "role_port")
         return self
 
     @model_validator(mode="after")

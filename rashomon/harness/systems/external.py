@@ -32,6 +32,7 @@ import json
 import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any, ClassVar, Literal
 
@@ -149,6 +150,8 @@ class ExternalSystem(System):
         description = self.description
         if problem := description.problem_of_lists(case.replicas):
             return f"{self.path.name}: {problem}"
+        if case.clients.replica in description.without_clients:
+            return f"{self.path.name} lists {case.clients.replica} under `without_clients`: send operations to another replica"
         if problem := problem_of_assertions(description.assertions, case, self.path.name, self.services(case.replicas)):
             return problem
         return problem_of_kinds(description.kinds, case, self.path.name) if description.starts_replicas else None
@@ -217,7 +220,9 @@ class ExternalSystem(System):
         )
 
     def serves_clients(self, replica: str) -> bool:
-        return not self.description.kinds or self._kind_of(replica).clients
+        if self.description.kinds:
+            return self._kind_of(replica).clients
+        return replica not in self.description.without_clients
 
     def required_software(self) -> Sequence[Software]:
         programs = PROGRAMS_BY_SYSTEM.get(self.path.stem, []) if self._is_builtin else []
@@ -450,7 +455,9 @@ class ExternalSystem(System):
         client = ExternalClient(self.status_socket_path, options=self.client_options)
         try:
             client.open(place.replica, timeout_seconds)
-            role = self.description.role_of(place.replica, client.role())
+            is_elsewhere = self.description.role_from or self.description.role_port
+            reported = self._request_role_elsewhere(place.replica, timeout_seconds) if is_elsewhere else client.role()
+            role = self.description.role_of(place.replica, reported)
             is_leader = role is not None and role == self.leader_role
             members = {"members": client.members()} if self.changes_members else {}
             return {"role": role, "leader": place.replica if is_leader else None, **members}
@@ -459,6 +466,22 @@ class ExternalSystem(System):
             return None
         finally:
             client.close()
+
+    def _request_role_elsewhere(self, replica: str, timeout_seconds: float) -> Any:
+        """Return the result of `role` at `role_port` or from `role_from`. A replica is healthy without these others."""
+        assert self.status_socket_path
+        sources = self.description.role_from or [replica]
+        first = (int(replica[1:]) - 1) % len(sources)  # each side of a partition may name another leader
+        port = {"port": self.description.role_port} if self.description.role_port else {}
+        for source in [*sources[first:], *sources[:first]]:
+            with closing(ExternalClient(self.status_socket_path, options={**self.client_options, **port})) as client:
+                try:
+                    client.open(source, timeout_seconds)
+                    return client.role()
+                except OSError:
+                    if source == replica:
+                        raise
+        return None
 
 
 def _as_text(value: Any) -> str:

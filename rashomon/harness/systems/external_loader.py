@@ -119,6 +119,8 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         raise document.error(*explain(error, Description)) from error
     source = _read_client_class(description, document) if description.client else None
     client = _client_of(description, path, source)
+    if description.role_from:
+        client.notices_pause = False
     methods = client.methods
     if description.leader_name and methods is not None and "role" not in methods:
         sentence = f"`leader_role` needs {client.method_noun} `role` that returns a replica's role"
@@ -157,7 +159,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["record_name"] = description.record_name
     members["is_embedded"] = description.is_embedded
     members["needs_docker"] = bool(description.compose)
-    if (description.run or description.kinds) and client.runs_in_virtual_time:
+    if (description.run or description.kinds) and client.runs_in_virtual_time and not description.role_port:
         members["clusters"] = ("local", "simulated")
     if client.only_creates:
         members["default_workload"] = "write-once"

@@ -518,6 +518,11 @@ def test_anomalies_of_a_log(anomaly: str, history: list[HistoryOperation]) -> No
     [
         ("written twice", [at(1, "write", 1, True, 1, 2), at(2, "write", 2, True, 3, 4)]),
         (snapshot("write refused wrongly"), [at(1, "write", 1, False, 1, 2)]),
+        ("write refused wrongly", [at(1, "write", 1, False, 3, 4), at(2, "write", 2, True, 5, 6)]),
+        (
+            "written twice",
+            [at(3, "write", 3, None, 1, None), at(1, "write", 1, False, 3, 4), at(2, "write", 2, True, 5, 6)],
+        ),
         (snapshot("value from nowhere"), [at(1, "read", None, 1, 1, 2)]),
         (
             "value changed",

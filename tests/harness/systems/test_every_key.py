@@ -99,6 +99,7 @@ DEPENDENT: list[dict[str, Any]] = [
     CLIENTS["client"] | {"maintenance": {"compact": {"call": "compact"}}},
     CLIENTS["client"] | {"options": {"entries": 1000}, "search_options": {"entries": 5}},
     CLIENTS["client"] | {"delivery": "at-least-once"},
+    CLIENTS["http"] | {"role_port": 81},
 ]
 """Keys that need other keys."""
 _FLOW_SETTINGS = {"ignore": ["etag"], "quiet_seconds": 1.0, "fail_on_errors": True}

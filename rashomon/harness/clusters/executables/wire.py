@@ -37,6 +37,7 @@ namespace of n1. Each input line is then a request, and gets a response line wit
     {"id": 9, "refusals": true}                               list the links with new refused connections, while watching
     {"id": 10, "record": true}                                from now on, keep the latest packets (`packet_log.py`)
     {"id": 11, "save": "/tmp/packets"}                        write these packets to a new file, and stop keeping packets
+    {"id": 12, "used": true}                                  list the links with packets since the last such request
 """
 
 from __future__ import annotations
@@ -123,6 +124,7 @@ class PacketForwarder:
         """The number of affected packets by link and effect, such as `n1->n2 lost`. Pings and probe messages are not
         counted.
         """
+        self.used_links: set[tuple[Address, Address]] = set()
         self.requests: Counter[Address] = Counter()
         """The number of data packets that the client has sent to each address. This is an upper bound on the number of
         requests.
@@ -182,6 +184,7 @@ class PacketForwarder:
         target = self.devices.get(destination)
         if target is None or packet[0] >> 4 != 4:
             return True  # IPv6, or an unknown address
+        self.used_links.add((source, destination))
         start = (packet[0] & 15) * 4
         if device == self.client_device and self.is_request(packet, start):
             self.requests[destination] += 1
@@ -565,6 +568,9 @@ class PacketForwarder:
             reply()
         elif "save" in request:
             reply(**self.save_log(Path(request["save"])))
+        elif "used" in request:
+            reply(used=[[self.names[end] for end in link] for link in self.used_links if link[0] in self.names])
+            self.used_links.clear()
         elif "socket" in request:
             self.send_socket(request["socket"], request["id"])
         else:

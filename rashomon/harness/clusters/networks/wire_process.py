@@ -196,6 +196,9 @@ class WireNetwork:
         finally:
             scratch_file.unlink(missing_ok=True)
 
+    def take_used_links(self) -> list[Link]:
+        return [Link(*ends) for ends in self._request(used=True)["used"]]
+
     def client_packets(self) -> Mapping[str, int]:
         """Return the number of data packets that the clients have sent to each replica, excluding pings and probe
         messages.

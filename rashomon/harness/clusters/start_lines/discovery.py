@@ -31,7 +31,7 @@ from rashomon.harness.clusters.start_lines.order import RETRY_SECONDS
 from rashomon.harness.clusters.start_lines.trial_input import TrialInput
 from rashomon.harness.clusters.start_lines.views import STEPS
 from rashomon.harness.clusters.start_lines.whole_clusters import SeveralServers, has_listening_child, line_of_server
-from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.clusters.waiting import WaitNotices, wait_until
 from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.death import last_output_of
@@ -86,13 +86,14 @@ class Discovery(NamedTuple):
 
 def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discovery:
     """Try the lines of `file` in the directory `project`. Raises `ClusterError` with the line that has failed."""
+    notices = WaitNotices()
     first = _Trial(file, pasted, project, hidden=())
-    first.run()
+    first.run(notices)
     chosen = first
     deadline = time.monotonic() + _LEFTOVER_SECONDS
     for hidden in paths_to_hide(first.paths.modified, project):
         trial = _Trial(file, pasted, project, hidden)
-        trial.run()
+        trial.run(notices)
         is_alike = first.error is not None or ports_by_replica(trial.lines) == ports_by_replica(first.lines)
         if trial.error is None and is_alike and hidden <= trial.paths.created:
             chosen = trial
@@ -170,8 +171,9 @@ class _Trial:
         self._children = Children(_UnknownSystem(), len(names))
         self._network = SharedLocalhost(dict.fromkeys(names, ()), self._children, project, list(map(str, hidden)))
 
-    def run(self) -> None:
+    def run(self, notices: WaitNotices) -> None:
         """Start and stop the lines, and set `lines`, `paths` and `error`."""
+        self._notices = notices
         with self._inputs, closing(self._children), closing(self._network):
             self._children.open()
             self._network.open()
@@ -470,6 +472,7 @@ class _Trial:
             for replica, pasted in self._pasted_by_replica.items():
                 if self._children.state(replica) == "down":
                     raise self._error_after_exit(replica, pasted)
+            self._notices.report(lambda: f"trying `{shorten(redact(self.lines[-1].run), 60)}`")
             return condition()
 
         return wait_until(is_met, seconds, poll_seconds=0.05)

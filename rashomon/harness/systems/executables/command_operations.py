@@ -47,6 +47,7 @@ IGNORED = "command ignored lines"
 _ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 _IN_QUOTES = re.compile(r'"\{(key|value|old|new)\}"')
 _LABELED_WORD = re.compile(r"""([A-Za-z_][\w-]*)"?[ \t]*[:=][ \t]*"?([^\s",]+)""")
+_MESSAGE = re.compile(r"(?i)\W*[\w.]*(?:msg|message|error|exception|reason)\W*:.*\w \w")
 _MAX_WORDS = 100
 _idle_sessions = command_processes.IdleSessions()
 
@@ -252,10 +253,9 @@ class CommandOperations(http_operations.DescribedOperations):
         return ServiceResponse(response_patterns.as_http_status(ending), HTTPMessage(), data, ending)
 
     def _quote(self, response: ServiceResponse) -> str:
-        """Return the last lines of a response, because a log may precede the reason for an error."""
         body = http_operations.parsed_body(response)
         lines = "\n".join(templates.as_text(body.get(stream, "")) for stream in ("stdout", "stderr")).split("\n")
-        return " / ".join(reversed([line[:1000] for line in lines if line][-2:])) or "no output"
+        return " / ".join(reversed(telling_lines([line[:1000] for line in lines if line]))) or "no output"
 
     def _is_acknowledged(self, function: str, response: ServiceResponse, key: str) -> bool:
         if not super()._is_acknowledged(function, response, key):
@@ -304,6 +304,12 @@ def _fill(template: str, values: Mapping[str, Any], needs_words: bool = False, i
     strings = {f"quoted_{name}": json.dumps(text, ensure_ascii=False) for name, text in quoted.items()}
     template = _IN_QUOTES.sub(lambda match: f"{{quoted_{match[1]}}}" if match[1] in quoted else match[0], template)
     return templates.fill_text(template, {**values, **strings}, encode=encode)
+
+
+def telling_lines(lines: list[str]) -> list[str]:
+    """Return the last two lines of an output, which a log may precede, unless they only follow an error's message."""
+    messages = list(filter(_MESSAGE.match, lines))
+    return [messages[-1].rstrip(",")] if messages and messages[-1] not in lines[-2:] else lines[-2:]
 
 
 def _parsed(text: str) -> Any:

@@ -8,12 +8,12 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.history.response_forms import KnownWords, ResponseForm, ResponsePattern
 from rashomon.harness.history.response_patterns import ANY, KEY, as_http_status, as_text, is_of_command, matches
+from rashomon.harness.systems.executables.command_operations import telling_lines
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import shorten
 
 _MAX_DEPTH = 8
 _MAX_ELEMENTS = 10
-_MAX_QUOTED_LINES = 2
 
 
 class ObservedResponse(NamedTuple):
@@ -31,7 +31,7 @@ class ObservedResponse(NamedTuple):
             text = " ".join(redact(as_text(self.body)).split())
             return f"{self.status} {shorten(text, 100)}".strip()
         lines = redact("\n".join(as_text(self.body.get(name, "")) for name in ("stdout", "stderr"))).splitlines()
-        text = " / ".join(shorten(line, 80) for line in [*filter(None, lines)][-_MAX_QUOTED_LINES:])
+        text = " / ".join(shorten(line, 80) for line in telling_lines([*filter(None, lines)]))
         return f"{self.status}: {text or 'no output'}"
 
     @property

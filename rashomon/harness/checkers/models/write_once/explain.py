@@ -73,12 +73,25 @@ def _found_too_early(violation: Violation) -> Explanation | None:
             if not precedes(operation, write):
                 continue
             if operation.result is False:
-                return Explanation(
+                return _rejected_before_success(violation, operation, write) or Explanation(
                     "write refused wrongly", format_finding(_WRONGLY_REJECTED, _rejected(operation), began)
                 )
             if canonical(operation.result) == canonical(write.value):
                 sentence = format_finding("A read returned a value before it was written.", fact(operation), began)
                 return Explanation("value from the future", sentence)
+    return None
+
+
+def _rejected_before_success(
+    violation: Violation, rejected: HistoryOperation, write: HistoryOperation
+) -> Explanation | None:
+    """Explain a rejection that may have been right, because a write with an unknown outcome had begun."""
+    for other in violation.history:
+        if other.f == "write" and other.type == "info" and write.type == "ok" and not precedes(rejected, other):
+            doubt = f"The outcome of {what(other)}, which began at {called(other)}, is unknown: it may have happened."
+            headline = "A write succeeded after another had found the register written."
+            sentence = format_finding(headline, doubt, _rejected(rejected), acknowledged(write))
+            return Explanation("written twice", sentence, (other,))
     return None
 
 
