@@ -24,10 +24,11 @@ from rashomon.cli.new_system import clients
 from rashomon.cli.new_system.clients import BUILTIN_CLIENTS, BUILTIN_REQUESTS, NewClient
 from rashomon.cli.new_system.examples import client_from_examples, suggest_examples
 from rashomon.cli.new_system.replicas import ComposeSetup, Ports, ReplicaSetup
-from rashomon.cli.new_system.restarts import check_restarts
+from rashomon.cli.new_system.restarts import RestartCheck, check_restarts
 from rashomon.cli.new_system.start_lines import setup_from_start_lines
 from rashomon.cli.new_system.templates import HEADING, as_yaml
 from rashomon.harness.errors import BadInput
+from rashomon.harness.history.values import visible
 from rashomon.harness.systems.compose.format import Project
 from rashomon.harness.systems.compose.roles import database_of
 from rashomon.harness.systems.start_lines.lines import likely_ports_of_replicas
@@ -187,11 +188,14 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
         texts[f"{name}_client.py"] = client.code
     texts[f"break-{name}.yaml"] = f"systems: {name}.yaml\n{client.workloads}{start.campaign}"
     write_new_files(Path(), texts)
+    restarts = RestartCheck([], [])
     if start.lines_file and client.is_complete and not client.missing:
-        client.remarks += check_restarts(Path(f"{name}.yaml"), start.lines_file, client.variables)
+        restarts = check_restarts(Path(f"{name}.yaml"), start.lines_file, client.variables)
+    rows = [f"  {title:<13}{visible(text)}" for title, text in (*client.measurements, *restarts.measurements)]
+    measured = ["Measured:", *rows] if rows else []
     compose = start.compose
     warnings = warnings_about(compose.project, compose.guess, compose.replicas) if compose else ()
-    for sentence in (*client.remarks, *warnings, *client.missing):
+    for sentence in (*client.remarks, *measured, *restarts.sentences, *warnings, *client.missing):
         click.echo(sentence)
     if client.missing:
         click.echo(f"wrote {', '.join(texts)}, which are not ready for a run; after the changes above:")

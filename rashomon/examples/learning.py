@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -66,8 +66,8 @@ class LearnedDescription:
     """A sentence that lists the requests of the experiments."""
     guesses: str = field(default="", kw_only=True)
     """The text of a file with the labelled lines, if they were guessed."""
-    measurements: list[str] = field(default_factory=list, kw_only=True)
-    """A line for each thing that was measured."""
+    measurements: list[tuple[str, str]] = field(default_factory=list, kw_only=True)
+    """The title and the text of a line for each thing that was measured."""
     failure: str = field(default="", kw_only=True)
     """Why no example works. There is no description then."""
 
@@ -202,19 +202,15 @@ def _experiment(
     ]
     learned = LearnedDescription(
         "".join(f"{line}\n" for line in lines),
-        _as_table(summary),
+        [f"{name:<13}{redact(text)}" for name, text in summary],
         meanings.problems,
         has_delete="delete" in operations,
         sent=redact(_describe_sent(sender)),
-        measurements=_as_table(measurements),
+        measurements=[(title, redact(text)) for title, text in measurements],
     )
     if lesson.lines.are_guessed:
         learned.guesses = format_file(_confirmed(sender, lesson.lines, requests, changes, role), lesson.credentials, {})
     return learned, requests.write if meanings.problems and not survey.is_replicated else None
-
-
-def _as_table(rows: Iterable[tuple[str, str]]) -> list[str]:
-    return [f"{title:<13}{redact(text)}" for title, text in rows]
 
 
 def _confirmed(

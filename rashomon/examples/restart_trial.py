@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from itertools import count, islice, pairwise
 from typing import Literal, NamedTuple
 
+from rashomon.examples.progress import Progress
 from rashomon.examples.restart_advice import Remedy, possible_remedies
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
@@ -139,7 +140,7 @@ def _started(
     system: type[StartLinesSystem], description: Description, report: RestartReport, required: _Service | None = None
 ) -> Iterator[_Trial]:
     trial = _Trial(type(system.__name__, (system,), {"description": description}), report)
-    with trial.cluster:
+    with trial.progress.shown(), trial.cluster:
         trial.cluster.begin_run("restart-trial", seed=0)
         trial.await_formation(required)
         yield trial
@@ -151,12 +152,14 @@ class _Trial:
     def __init__(self, system: type[StartLinesSystem], report: RestartReport) -> None:
         self.healthy = _Service()
         self.write_error = ""
+        self.progress = Progress()
         self._system = system
         self._report = report
         self._numbers = count(_FIRST_VALUE)
         self._errors: dict[str, str] = {}
         """The latest error of each replica that does not serve."""
         self.cluster = make_cluster("local", len(replica_lines(system.description.start)), system())
+        self._with_clients = list(filter(system().serves_clients, self.cluster.replicas))
 
     @property
     def start_seconds(self) -> dict[str, float]:
@@ -165,10 +168,11 @@ class _Trial:
 
     def await_formation(self, required: _Service | None) -> None:
         """Find out how much the new cluster serves, or else wait for the `required` service."""
+        self.progress.begin("the cluster has started, but does not serve yet")
         if required:
             self._await(required, self.cluster.replicas, {})
             return
-        replicas = len(self.cluster.replicas)
+        replicas = len(self._with_clients)
         deadline = time.monotonic() + self.cluster.ready_seconds
         while self.healthy.current_readers < replicas and time.monotonic() < deadline:
             service = self._probe()
@@ -207,6 +211,7 @@ class _Trial:
     def _restart(self, fault: Fault, replicas: Sequence[str], required: _Service) -> float:
         """Return the seconds from the start of the replicas to the `required` service. Raises `_NotServing`."""
         cluster = self.cluster
+        self.progress.begin(f"restarting {', '.join(replicas)} after a {'kill' if fault == 'kill' else 'clean stop'}")
         if fault == "restart":
             for shutdown in filter(
                 None, in_parallel(lambda name: cluster.stop(name, "SIGTERM", MAX_STOP_SECONDS), replicas)
@@ -247,8 +252,8 @@ class _Trial:
         return first_error_of(log) or last_line(log)
 
     def _probe(self) -> _Service:
-        """Send a write to each replica, and let each read one that has succeeded. A queue gets no reads."""
-        replicas = self.cluster.replicas
+        """Send a write to each replica with clients, and let each read one that has succeeded. A queue gets no reads."""
+        replicas = self._with_clients
         f = "write" if "write" in (self._system.methods or ["write"]) else "enqueue"
         writes = [
             Operation(f=f, key=f"k{value % 100_000}.0", value=value) for value in islice(self._numbers, len(replicas))
@@ -266,7 +271,7 @@ class _Trial:
             for replica, outcome in zip(replicas, outcomes, strict=True)
             if outcome.type != "ok"
         }
-        responding = sum(status is not None for status in in_parallel(self.cluster.status, replicas))
+        responding = sum(status is not None for status in in_parallel(self.cluster.status, self.cluster.replicas))
         readers = len(replicas) - len(self._errors)
         return _Service(responding, bool(written), readers, current if f == "write" else readers)
 

@@ -15,6 +15,7 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
+from rashomon.examples.credentials import Credentials
 from rashomon.harness.systems.by_name import make_system
 from tests.support.http_service import call, service, session_of
 
@@ -165,3 +166,11 @@ def test_the_leader_is_the_replica_that_takes_writes(learn, more, refused, expec
 
     description = learn(PLAIN + more, quirk)
     assert (description["leader_role"], description["http"]["operations"]["role"]) == expected
+
+
+def test_a_token_that_a_start_line_states_needs_no_variable():
+    credentials = Credentials()
+    credentials.add("API_TOKEN", "made-up-77", "the token")
+    credentials.add("DB_PASSWORD", "made-up-88", "the password")
+    credentials.drop_stated(["store token create -id=made-up-77", "store --name made-up-889"])
+    assert [credential.variable for credential in credentials.known] == ["DB_PASSWORD"]

@@ -87,7 +87,8 @@ class ImitatedCluster:
         assert not (learned.failure or learned.problems), learned
         (path := directory / "store.yaml").write_text(start + learned.text)
         load_external_system(str(path))
-        return yaml.safe_load(learned.text), [" ".join(line.split()) for line in learned.summary + learned.measurements]
+        printed = [*learned.summary, *map(" ".join, learned.measurements)]
+        return yaml.safe_load(learned.text), [" ".join(line.split()) for line in printed]
 
     def _replace_real_parts(self, monkeypatch):
         cluster = self

@@ -58,6 +58,8 @@ class NewClient:
     """The credentials that the client reads from the environment."""
     unset_variables: list[str] = field(default_factory=list, kw_only=True)
     """The names of those that the user has yet to set."""
+    measurements: list[tuple[str, str]] = field(default_factory=list, kw_only=True)
+    """The title and the text of a line for each thing that was measured."""
 
 
 def http_client(name: str, ports: Ports, requests: Mapping[str, str], start: ReplicaSetup) -> NewClient:

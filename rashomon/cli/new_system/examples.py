@@ -97,7 +97,6 @@ def client_from_examples(
         advice = f". {_ask_to_correct(name, learned.guesses)}" if learned.guesses else ""
         raise BadInput(learned.failure + advice)
     remarks = [f"{visible(learned.sent)}.", "Learned:", *(f"  {visible(line)}" for line in learned.summary)]
-    remarks += ["Measured:", *(f"  {visible(line)}" for line in learned.measurements)]
     unset_variables = []
     for credential in found.credentials.known:
         if re.search(rf"\${credential.variable}\b", learned.text) and not credential.is_set:
@@ -111,6 +110,7 @@ def client_from_examples(
     client.is_complete = True
     client.variables = {credential.variable: credential.value for credential in found.credentials.known}
     client.unset_variables = unset_variables
+    client.measurements = learned.measurements
     return client
 
 

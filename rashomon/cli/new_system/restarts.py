@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
@@ -28,8 +28,14 @@ _READY_FACTOR = 3
 _ANY_REMEDY = ("after each start: COMMAND    # such as an unseal at localhost:$PORT", "restart n1: COMMAND")
 
 
-def check_restarts(path: Path, lines_file: Path, variables: Mapping[str, str]) -> list[str]:
-    """Try the restarts of the description at `path`, add the keys that follow from them, and return the sentences to print.
+class RestartCheck(NamedTuple):
+    measurements: list[tuple[str, str]]
+    """The title and the text of each line."""
+    sentences: list[str]
+
+
+def check_restarts(path: Path, lines_file: Path, variables: Mapping[str, str]) -> RestartCheck:
+    """Try the restarts of the description at `path`, add the keys that follow from them, and return what to print.
 
     `variables` are those that the client needs in its environment.
     """
@@ -42,13 +48,13 @@ def check_restarts(path: Path, lines_file: Path, variables: Mapping[str, str]) -
             assert issubclass(system, StartLinesSystem)
             report = try_restarts(system, click.echo)
     except (BadInput, ClusterError) as error:
-        return [visible(f"Restarts could not be tried: {error}.")]
+        return RestartCheck([], [visible(f"Restarts could not be tried: {error}.")])
     if keys := new_keys(report, system.description.ready_seconds):
         text = path.read_text("utf-8")
         for key in keys:
             text = re.sub(rf"(?m)^{key}:.*\n", "", text)
         path.write_text(text + as_yaml(keys), "utf-8")
-    return [visible(redact(line)) for line in describe(report, lines_file)]
+    return RestartCheck(list(_measurements(report)), [visible(redact(line)) for line in describe(report, lines_file)])
 
 
 @contextmanager
@@ -74,11 +80,14 @@ def new_keys(report: RestartReport, ready_seconds: float) -> dict[str, Any]:
     return keys
 
 
-def describe(report: RestartReport, lines_file: Path) -> Iterator[str]:
+def _measurements(report: RestartReport) -> Iterator[tuple[str, str]]:
     if report.seconds_by_target:
         subjects = {"one": "one replica", "all": "all"}
         times = (f"{seconds:.1f} s for {subjects[target]}" for target, seconds in report.seconds_by_target.items())
-        yield f"A clean stop takes {report.stop_seconds:.1f} s, and a restart {' and '.join(times)}."
+        yield "clean stop", f"takes {report.stop_seconds:.1f} s, and the restart after it {' and '.join(times)}"
+
+
+def describe(report: RestartReport, lines_file: Path) -> Iterator[str]:
     if report.has_killed:
         yield "SIGTERM did not stop a replica. If it needs another signal, add `survives: [restart: {signal: INT}]`."
     if report.write_error:

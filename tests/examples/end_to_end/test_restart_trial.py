@@ -18,8 +18,8 @@ from tests.support.wired import require_networks
 def tried(project: Path, *lines: str, **keys: Any) -> tuple[list[str], Description]:
     require_networks()
     path = describe_operated_store(project, *lines, **keys)
-    sentences = check_restarts(path, Path("start.txt"), {})
-    return sentences, load_external_system(str(path)).description
+    measurements, sentences = check_restarts(path, Path("start.txt"), {})
+    return [*map(" ".join, measurements), *sentences], load_external_system(str(path)).description
 
 
 @pytest.mark.slow
@@ -42,7 +42,7 @@ def test_a_replica_that_listens_but_does_not_serve_gets_its_step(tmp_path: Path)
 def test_a_failure_that_needs_a_kill_is_left_to_the_runs(tmp_path: Path) -> None:
     sentences, description = tried(tmp_path, "8001 one --lock", "8002 two --lock")
     assert description.failed_restart is None and not description.start_together
-    assert len(sentences) == 1 and sentences[0].startswith("A clean stop takes")
+    assert len(sentences) == 1 and sentences[0].startswith("clean stop takes")
 
 
 @pytest.mark.long

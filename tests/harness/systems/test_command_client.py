@@ -84,6 +84,10 @@ def test_a_value_stays_text(client, tmp_path, value):
         ("echo 'ERR loading'", {"info": "RuntimeError: exit 0: declined: ERR loading"}),
         ("echo 'k = timeout'", {"info": "RuntimeError: exit 0: declined: k = timeout"}),
         ("true", {"info": "RuntimeError: exit 0: declined: no output"}),
+        (
+            r"printf 'errmsg: not primary,\ncode: 7\nend\n'",
+            {"info": "RuntimeError: exit 0: declined: errmsg: not primary"},
+        ),
     ],
 )
 def test_only_a_listed_output_is_a_result(client, output, expected):
