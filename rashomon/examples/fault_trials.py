@@ -28,6 +28,7 @@ _AWAITED_FAILOVER_SECONDS = 15.0
 """The limit if only a failover can confirm the user's request for the leader."""
 _ELECTION_SECONDS = 45.0
 """The limit if the survivors talk to each other, as standbys without a failover do not. Common timeouts are up to 30 s."""
+_JOIN_SECONDS = 20.0
 _RESTART_SECONDS = 5.0
 _ISOLATION_SECONDS = 2.0
 _PAUSE_SECONDS = 0.2
@@ -63,6 +64,8 @@ class FaultTrials:
         """Kill a replica and restart it. `while_down` gets the replicas that take writes without it, and the failover time."""
         sender = self._sender
         survivors = [replica for replica in sender.replicas if replica != victim]
+        if survivors:
+            self._let_followers_join()
         with sender.killed(victim):
             if survivors:
                 writers = self._await_failover(victim, survivors, needs_failover)
@@ -81,6 +84,14 @@ class FaultTrials:
         self._latest = self._await_service(sender.replicas, limit)
         self._may_lack_data = {victim} - set(self._latest.readers)
         self.measurements.append(("restart", self._describe_restart(victim, began)))
+
+    def _let_followers_join(self) -> None:
+        """Wait before the kill in a store that starts slowly. It may give new members their votes only after some time."""
+        timings = self._sender.timings
+        age_seconds = min(timings.cluster_limit(0.0), _JOIN_SECONDS)
+        if age_seconds > _FAILOVER_SECONDS:
+            self._sender.progress.begin("the new cluster gets time to settle before a replica is killed")
+            timing.sleep(max(timings.started_seconds + age_seconds - timings.seconds, 0.0))
 
     def _begin_measuring(self) -> float:
         self._first_responses.clear()

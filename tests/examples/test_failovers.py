@@ -65,6 +65,12 @@ def test_a_slow_failover_is_awaited_and_measured(learn, sign):
 
 
 @pytest.mark.long
+def test_the_followers_of_a_slow_store_get_their_votes_before_the_kill(learn):
+    _, lines = learn(start_seconds=15, voting_from=30, failover_seconds=3)
+    assert line_of(lines, "failover").startswith("n2 acknowledged a write")
+
+
+@pytest.mark.long
 def test_a_store_without_a_failover_is_not_awaited_for_long(learn):
     description, lines = learn()
     assert line_of(lines, "failover") == "none within 5 s after n1 was killed"

@@ -35,6 +35,8 @@ class ImitatedCluster:
     """A function of the cluster, a replica and a port, which returns the status and the body for `/status`."""
     failover_seconds: float = math.inf
     start_seconds: float = 0.0
+    voting_from: float = 0.0
+    """The time before which a kill leads to no failover."""
     restart_seconds: float = 0.0
     visibility_seconds: float = 0.0
     forwards: bool = False
@@ -52,7 +54,8 @@ class ImitatedCluster:
 
     @property
     def leader(self):
-        if min(self.now, self.restarted_at) >= self.killed_at + self.failover_seconds:
+        has_voters = self.killed_at >= self.voting_from
+        if has_voters and min(self.now, self.restarted_at) >= self.killed_at + self.failover_seconds:
             return "n2"
         return None if self.is_down("n1") else "n1"
 

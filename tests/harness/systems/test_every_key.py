@@ -102,6 +102,12 @@ DEPENDENT: list[dict[str, Any]] = [
     CLIENTS["http"] | {"role_port": 81},
 ]
 """Keys that need other keys."""
+MONITORED: dict[str, Any] = {
+    "start": [{"run": "server", "ports": [80]}, {"run": "monitor", "ports": [81]}],
+    "leader_role": "$ME",
+    "role_from": ["n2"],
+    "without_clients": ["n2"],
+}
 _FLOW_SETTINGS = {"ignore": ["etag"], "quiet_seconds": 1.0, "fail_on_errors": True}
 _UPLOADS = {"photo": {"path": "cat.png", "filename": "a.png", "type": "image/x"}, "note": {"content": "text"}}
 _SAVED = {"a": {"path": "a"}, "b": {"header": "B"}, "c": {"cookie": "c", "regex": "(.)"}}
@@ -355,7 +361,7 @@ def keys_of(annotation: Any) -> set[str]:
 
 def test_the_examples_have_every_key() -> None:
     examples = [start | CLIENTS["client"] for start in STARTS.values()] + [STARTS["run"] | OPTIONAL | {"http": HTTP}]
-    examples += [STARTS["run"] | keys for keys in DEPENDENT]
+    examples += [STARTS["run"] | keys for keys in DEPENDENT] + [MONITORED | CLIENTS["http"]]
     examples += [STARTS["compose"] | {"command": command} for command in (COMMAND, COMMAND_WITHOUT_PROMPT)]
     covered = {name for data in examples for _, name in keys_in(Description.model_validate(data), data)}
     assert keys_of(Description) - covered == set()
@@ -404,6 +410,14 @@ def test_no_dependent_key_is_silently_ignored(keys: dict[str, Any], descriptions
     data = STARTS["run"] | keys
     assert descriptions.load(data) is not None
     assert descriptions.silently_ignored(data, paths_in(data, "maintenance", "search_options")) == []
+
+
+def test_a_monitor_gets_no_clients(descriptions: Descriptions) -> None:
+    system = descriptions.load(MONITORED | CLIENTS["http"])
+    assert system is not None
+    assert [system.serves_clients(replica) for replica in ("n1", "n2")] == [True, False]
+    for wrong in ({"without_clients": ["n1", "n2"]}, {"role_from": ["n3"]}):
+        assert Description.model_validate(MONITORED | CLIENTS["http"] | wrong).problem_of_lists(2)
 
 
 def test_a_key_without_effect_is_explained(descriptions: Descriptions, monkeypatch: pytest.MonkeyPatch) -> None:
