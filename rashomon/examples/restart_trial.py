@@ -138,15 +138,15 @@ def _can_start_together(system: type[StartLinesSystem], delays: dict[int, float]
 @contextmanager
 def _started(
     system: type[StartLinesSystem], description: Description, report: RestartReport, required: _Service | None = None
-) -> Iterator[_Trial]:
-    trial = _Trial(type(system.__name__, (system,), {"description": description}), report)
+) -> Iterator[_TrialCluster]:
+    trial = _TrialCluster(type(system.__name__, (system,), {"description": description}), report)
     with trial.progress.shown(), trial.cluster:
         trial.cluster.begin_run("restart-trial", seed=0)
         trial.await_formation(required)
         yield trial
 
 
-class _Trial:
+class _TrialCluster:
     """One cluster. Its `system` is a private class, because remedies change the description."""
 
     def __init__(self, system: type[StartLinesSystem], report: RestartReport) -> None:
