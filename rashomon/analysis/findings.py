@@ -204,7 +204,7 @@ def _with_proof(finding: AnalyzedFinding, run: RunDirectory, number: int) -> Ana
 def _show_crash(finding: AnalyzedFinding, view: FindingView, run: RunDirectory, sentence: str) -> FindingView:
     """Add the replica's error to a finding. Return the view without the log lines that the stack trace shows better."""
     replica = sentence.partition(" ")[0]
-    error = quoted_error(sentence)
+    error = quoted_error(sentence).line
     finding.headline = view.cause or f"{replica} crashed"
     finding.error = shorten(error.removeprefix("Caused by: "), _MAX_ERROR_LENGTH)
     finding.trace = stack_trace(run.logs.get(replica, ""), error)
