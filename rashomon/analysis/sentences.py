@@ -9,12 +9,12 @@ from rashomon.analysis.analysis import Analysis, SystemAnalysis
 from rashomon.analysis.findings import AnalyzedFinding
 from rashomon.analysis.matrix import OPEN_STATES
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.report.cell_evidence import faults_in_plural
 from rashomon.harness.report.consistency import ConsistencyTable
-from rashomon.harness.report.fault_kinds import CRASH, NO_FAULT, PAUSE, POWER_LOSS, RESTART, in_order
+from rashomon.harness.report.fault_kinds import NO_FAULT, in_order
 from rashomon.harness.text import capitalize, counted, join_names
 
 _MAX_FINDINGS = 8
-_PLURAL_BY_KIND = {PAUSE: "pauses", CRASH: "crashes", POWER_LOSS: "power losses", RESTART: "restarts"}
 _PAST_TENSE = {"are": "were", "recover": "recovered", "hold": "held", "arrive": "arrived"}
 _SENTENCE_BY_DOUBT = {
     "missing": "data was missing {}, but the run did not wait long enough to prove a loss.",
@@ -62,14 +62,10 @@ def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
 
 def circumstances(kinds: Sequence[str]) -> str:
     """Return a phrase such as `without faults and under network faults and crashes`."""
-    faults = [_in_plural(kind) for kind in kinds if kind != NO_FAULT]
+    faults = [faults_in_plural(kind) for kind in kinds if kind != NO_FAULT]
     phrases = ["without faults"] if NO_FAULT in kinds else []
     phrases += [f"under {join_names(faults)}"] if faults else []
     return (", and " if len(faults) > 1 else " and ").join(phrases)
-
-
-def _in_plural(kind: str) -> str:
-    return _PLURAL_BY_KIND.get(kind, f"{kind} faults")
 
 
 def _describe_finding(finding: AnalyzedFinding, system: str) -> str:
@@ -92,7 +88,7 @@ def _describe_search(analysis: Analysis) -> Iterator[str]:
     effort = f"{counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} minutes"
     yield f"Rashomon tested {join_names(products) or 'nothing'} with concurrent clients, in {effort}."
     if kinds := [row.kind for row in analysis.matrix.rows if row.kind != NO_FAULT and not row.is_untested]:
-        yield f"It injected {join_names(list(map(_in_plural, kinds)))}."
+        yield f"It injected {join_names(list(map(faults_in_plural, kinds)))}."
     tables = analysis.matrix.tables
     required = [
         row.guarantee for table in tables for row in table.rows if all(cell.state != "measured" for cell in row.cells)
@@ -126,6 +122,8 @@ def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
         if affected := in_order(kind for own in _kinds_by_guarantee(system.table, state).values() for kind in own):
             yield capitalize(opening + sentence.format(circumstances(affected)))
             opening = ""
+    if thin_cells := sum(bool(cell.thin) for cell in cells):
+        yield f"The evidence for {thin_cells} of these results is thin."
     if open_cells := sum(cell.state in OPEN_STATES for cell in cells):
         combinations = f"{len(cells)} combinations of a guarantee and a kind of fault"
         yield capitalize(f"{opening}the search has no result for {open_cells} of the {combinations}.")

@@ -21,6 +21,7 @@ _STYLE_BY_STATE: dict[CellState, str] = {
     "unknown": "yellow",
     "not tested": "dim",
 }
+_THIN = " (thin)"
 _COLUMN_GAP = 2
 _Grid = list[list[Text]]
 
@@ -29,15 +30,22 @@ def print_consistency(out: Console, tables: Sequence[ConsistencyTable], names_sy
     for table in tables:
         grid = [[Text(visible(table.system) if names_systems else "", "bold"), *map(_heading, table.columns)]]
         for row in table.rows:
-            cells = (Text(visible(cell.text), _STYLE_BY_STATE.get(cell.state, "")) for cell in row.cells)
+            cells = (
+                Text(visible(cell.text + (_THIN if cell.thin else "")), _STYLE_BY_STATE.get(cell.state, ""))
+                for cell in row.cells
+            )
             grid.append([Text(visible(row.guarantee)), *cells])
         for part in _fit(grid, out.width if wraps_lines(out) else math.inf):
             out.print()
             _print_grid(out, part)
-        if table.reasons:
+        if table.reasons or table.thin_cells or table.never_met:
             out.print()
+        for sentence in table.thin_cells:
+            print_indented(out, f"[yellow]thin[/]: {escape(visible(sentence))}", "  ")
         for state, names, text in table.reasons:
             print_indented(out, f"[{_STYLE_BY_STATE[state]}]{state}[/]: {escape(f'{names}. {text}')}", "  ")
+        if table.never_met:
+            print_indented(out, f"[dim]never occurred[/]: {escape(visible(' '.join(table.never_met)))}", "  ")
 
 
 def _heading(text: str) -> Text:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
-from rashomon.harness.explore.real.ballast_runs import ballast_trials
+from rashomon.harness.explore.real.ballast_runs import is_ballast_ahead
 from rashomon.harness.explore.real.choice import BALLAST_MIB
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.point_search import PointSearch
@@ -65,7 +65,7 @@ def describe_unused_faults(plan: Plan, runs: Sequence[RunCoverage]) -> Iterator[
 def describe_ballast(plan: Plan, state: SearchState, subject: int) -> Iterator[str]:
     """Yield a sentence if the store has not been tested with all the ballast."""
     record = plan.learned.ballast
-    if record is None and any(ballast_trials(plan, state, subject)):
+    if record is None and is_ballast_ahead(plan, state, subject):
         yield f"Not tried yet on {plan.subject.name}: {plan.subject.explore.ballast_mib} MiB of ballast."
     elif record is None and (plan.subject.entry.get("explore") or {}).get(BALLAST_MIB):
         yield (

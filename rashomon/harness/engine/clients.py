@@ -107,6 +107,9 @@ class Clients:
             classes.get(process, WorkloadClient)(self._context, process, pace) for process in range(spec.concurrency)
         ]
 
+    def watch_faults(self, is_fault_near: Callable[[], bool]) -> None:
+        self._context.is_fault_near = is_fault_near
+
     def start(self) -> None:
         for client in self._clients:
             self._tasks.start(client.name, self._as_sent(client.run()))

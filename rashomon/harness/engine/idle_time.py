@@ -22,6 +22,7 @@ from typing import Any
 
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.engine.monitor import Leaders
+from rashomon.harness.engine.nemesis import NOTICE_SECONDS
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.fault_catalog import fault_traits
 
@@ -59,6 +60,9 @@ class PhasesWithoutIdleTime(Phases):
                 break
             if self._has_crashed() and not self._active_at(start):
                 break
+            if self._workload.keeps_backlog:  # the dequeues pause before a fault
+                self.nemesis.skip_to(end - NOTICE_SECONDS)
+                self._wait(None)
             self.nemesis.skip_to(end)
         self.seconds["work"] = round(self._runtime.now() - began, 3)
 

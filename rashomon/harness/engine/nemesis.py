@@ -32,12 +32,15 @@ from rashomon.harness.engine.injector import Cause, FaultAttempt, InjectionListe
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import History, Tasks
 from rashomon.harness.fault_catalog import fault_problem, make_fault, recorded_fault_traits
+from rashomon.harness.history.faults import AFTEREFFECT_NS
 from rashomon.harness.spec.run import FaultStream, NemesisSpec
 from rashomon.harness.workloads.client_process import Task, Wait
 
 MAX_ACTIVE_FAULTS = 32
 MAX_ACTIVE_IN_SCENARIO = 250  # a shrunk scenario has a separate injection for each affected replica
 _SKIP_POLL_SECONDS = 0.02
+NOTICE_SECONDS = 0.5
+"""How long before its injection a scheduled fault counts as near."""
 
 
 class Nemesis(InjectionListener):
@@ -89,6 +92,7 @@ class Nemesis(InjectionListener):
         """When a fault last killed each replica, in seconds on the history's clock."""
         self._running = 0
         self._finished = 0
+        self._finished_at = -math.inf
 
     def check(self) -> list[str]:
         """Return an error message for each reason why the configured faults cannot run. This method has no side effects."""
@@ -181,6 +185,14 @@ class Nemesis(InjectionListener):
         with self._lock:
             return [self._descriptions[number] for number in sorted(self._descriptions)]
 
+    def is_fault_near(self) -> bool:
+        """Return whether a fault is active, has just been healed, or may begin soon. A trigger can fire at any time."""
+        if self._running or any(stream.trigger is not None for stream in self._spec.streams):
+            return True
+        position = self.schedule_seconds()
+        is_due = any(abs(planned.at_seconds - position) <= NOTICE_SECONDS for planned in self.plan)
+        return is_due or self._injector.now() < self._finished_at + AFTEREFFECT_NS / 1e9
+
     def finished_injections(self) -> int | None:
         """Return the number of injections that are over, or None while a fault is active or being healed."""
         with self._lock:
@@ -251,6 +263,7 @@ class Nemesis(InjectionListener):
             with self._lock:
                 self._running -= 1
                 self._finished += 1
+                self._finished_at = self._injector.now()
 
     def _wait_for(
         self, event: str, planned: PlannedInjection, at_seconds: float, is_scheduled: bool = True

@@ -44,9 +44,10 @@ from rashomon.harness.engine.required_operations import RequiredOperations
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.engine.script_steps import ScriptSteps
 from rashomon.harness.errors import NOTICES, BadInput, RunFailed
+from rashomon.harness.history.circumstances import DEQUEUE, ENQUEUE
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.workloads.client_process import Task
+from rashomon.harness.workloads.client_process import OperationKind, Task
 from rashomon.harness.workloads.workload import Workload
 
 _log = logging.getLogger(__name__)
@@ -181,6 +182,7 @@ class Phases:
         )
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))
+        self.clients.watch_faults(self.nemesis.is_fault_near)
         self._scripts = ScriptSteps(cluster, self.nemesis, history, runtime)
         self._maintenance = Maintenance(spec, environment) if spec.maintenance else nullcontext()
         self._opening = Opening(spec, environment, controls, self.clients, self.nemesis, self._tick, self._must_end)
@@ -212,7 +214,7 @@ class Phases:
         if self._operations_check_at < math.inf:  # the run is short, and the probe could take long
             self._unusable = find_unusable_operation(self._history.recorded())
         if self._stall is not None:
-            self._record_stall(*self._stall)
+            recovered = self._settle_stall(*self._stall)
         recovered = recovered and not self._must_end() and self._scripts.wait_until_ready(self._tick)
         required = RequiredOperations(self._spec, self._workload, self.clients, self._history)
         if not self._must_end():
@@ -331,6 +333,28 @@ class Phases:
             if seconds > 0:
                 self._runtime.wait(seconds, None, self._tick)
 
+    def _settle_stall(self, healed_at: int, pings: LinkPings) -> bool:
+        """Return True if a full queue explains the stall, and otherwise record the stall."""
+        if self._was_queue_full():
+            self.stalled_since = None
+            return True
+        self._record_stall(healed_at, pings)
+        return False
+
+    def _was_queue_full(self) -> bool:
+        """Drain a queue that refuses elements, and return whether it then takes them again."""
+        if not self._workload.keeps_backlog or self._must_end():
+            return False
+        began = self._history.now()
+        self.clients.send_final_reads_once(self._spec.clients.timeout_seconds)
+        drain = (event for event in self._history.recorded() if event["time"] >= began and event.get("f") == DEQUEUE)
+        if all(event.get("result") is None for event in drain):
+            return False
+        if self.clients.probe(self._spec.recovery_seconds, [OperationKind(ENQUEUE, False)], self._spec.probe_resends):
+            return False
+        self._history.note("the queue was full: it took elements again after it had been drained")
+        return True
+
     def _record_stall(self, healed_at: int, pings: LinkPings) -> None:
         """Record in the history that no operation succeeded in time after healing. Call this after the clients have
         stopped.
@@ -388,7 +412,10 @@ class Phases:
         if self._spec.scenario is not None or not self._spec.minimum_operations:
             return
         seconds, problem = self._spec.recovery_seconds, None
-        if errors := self.clients.probe(seconds, resends=self._spec.probe_resends):
+        errors = self.clients.probe(seconds, resends=self._spec.probe_resends)
+        if any(kind.f == ENQUEUE for kind in errors) and self._was_queue_full():
+            errors = self.clients.probe(seconds, resends=self._spec.probe_resends)
+        if errors:
             kind, error = min(errors.items(), key=lambda item: (len(item[0].f), item))
             excuse = "after a disk error: restart the replicas after such a fault, or raise `recovery_seconds`"
             if self._spec.ballast_mib:

@@ -57,6 +57,8 @@ class PowerReach:
     """
     files: tuple[str, ...] = ()
     """The data files that were reached, or the files that could not be tracked, such as `n1/data/journal`."""
+    renamed: tuple[str, ...] = ()
+    """The data files whose rename was not synced. The power loss has not undone it."""
 
 
 @dataclass
@@ -295,8 +297,11 @@ def _add_exit(injections: Iterable[RecordedInjection], replica: str) -> None:
 def _power_reach(recorded: object) -> PowerReach | None:
     if not isinstance(recorded, dict) or recorded.get("outcome") not in ("reached", "untracked", "no data"):
         return None
-    files = recorded.get("files")
-    return PowerReach(recorded["outcome"], tuple(map(str, files)) if isinstance(files, list | tuple) else ())
+    return PowerReach(recorded["outcome"], _file_names(recorded.get("files")), _file_names(recorded.get("renamed")))
+
+
+def _file_names(recorded: object) -> tuple[str, ...]:
+    return tuple(map(str, recorded)) if isinstance(recorded, list | tuple) else ()
 
 
 def _add_overall_evidence(injection: RecordedInjection, event: Event) -> None:

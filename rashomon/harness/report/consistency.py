@@ -24,8 +24,10 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
     severity_rank,
 )
+from rashomon.harness.history.circumstances import Circumstances
+from rashomon.harness.report.cell_evidence import describe_evidence, describe_never_met, why_thin
 from rashomon.harness.report.explanation.path_cause import FAILED_START
-from rashomon.harness.report.fault_kinds import NO_FAULT, in_order
+from rashomon.harness.report.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, in_order
 from rashomon.harness.report.held_rules import LEADER_HIT, RULE_BY_NAME, RULES, LeaderHits
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.text import counted, join_names
@@ -39,6 +41,7 @@ _ONLY_WITH_OTHERS = "A violation has occurred only next to other clusters so far
 _NEVER_RESTARTED = (
     "A replica could not start after all had been down, so their data was not checked. Fix that finding first."
 )
+_FAILS_IN_CRASH = "A power loss includes a crash, under which the guarantee was violated. Fix that finding first."
 _NO_REASON = "Version 0.4.0 recorded no reason. Run again."
 
 
@@ -59,6 +62,10 @@ class Cell:
     """With `unknown` and `not tested`, why the cell has that state, and what to change."""
     rests_on: str = field(default="", kw_only=True)
     """With `held`, the runs and the evidence."""
+    met: Circumstances | None = field(default=None, kw_only=True)
+    """With `held`, what the faults of all those runs have met, if the runs have recorded it."""
+    thin: str = field(default="", kw_only=True)
+    """With `held`, why the evidence is thin, if it is."""
 
     @property
     def text(self) -> str:
@@ -84,6 +91,8 @@ class CellReason(NamedTuple):
 class ConsistencyTable:
     system: str
     rows: tuple[GuaranteeRow, ...]
+    never_met: tuple[str, ...] = ()
+    """Sentences about the circumstances that never occurred."""
 
     @property
     def columns(self) -> list[str]:
@@ -99,6 +108,15 @@ class ConsistencyTable:
                 kinds_by_guarantee.setdefault(row.guarantee, []).append(cell.faults)
         reasons = [CellReason(state, self._name(cells), text) for (state, text), cells in kinds_by_reason.items()]
         return sorted(reasons, key=lambda reason: reason.state != "unknown")
+
+    @property
+    def thin_cells(self) -> list[str]:
+        """A sentence for each reason why the evidence of a `held` is thin."""
+        cells_by_reason: dict[str, dict[str, list[str]]] = {}
+        for row in self.rows:
+            for cell in filter(lambda cell: cell.thin, row.cells):
+                cells_by_reason.setdefault(cell.thin, {}).setdefault(row.guarantee, []).append(cell.faults)
+        return [f"{self._name(cells)}: {reason}." for reason, cells in cells_by_reason.items()]
 
     def _name(self, kinds_by_guarantee: Mapping[str, Sequence[str]]) -> str:
         """Name a set of cells, as in `"replicas recover" under pause and crash`."""
@@ -132,6 +150,10 @@ class TableBuilder:
     _guarantees: set[str] = field(default_factory=set)
     _best_by_cell: dict[tuple[str, str], tuple[GuaranteeTest | MissedTest, str]] = field(default_factory=dict)
     _held_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
+    _earlier_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The runs with `held` that have not recorded their circumstances."""
+    _met_by_cell: dict[tuple[str, str], Circumstances] = field(default_factory=dict)
+    _met_by_kind: dict[str, Circumstances] = field(default_factory=dict)
     _doubts: set[str] = field(default_factory=set)
     _doubted_run_by_cell: dict[tuple[str, str], str] = field(default_factory=dict)
     _leader_hits: LeaderHits = field(default_factory=LeaderHits)
@@ -152,18 +174,27 @@ class TableBuilder:
         self._guarantees.update(guarantees.names)
         self._doubts.update(guarantees.doubts)
         self._leader_hits.add(guarantees)
+        for kind, met in guarantees.met.items():
+            self._met_by_kind[kind] = _add(self._met_by_kind.get(kind), met)
         tests: list[GuaranteeTest | MissedTest] = [*guarantees.tests, *guarantees.missed]
         for test in tests:
             cell = (test.guarantee, test.faults)
             self.columns.add(test.faults)
             self._injected_kinds.add(test.faults)
             if isinstance(test, GuaranteeTest) and test.outcome == "held" and test.detail:
-                self._held_runs_by_cell[cell] += 1
+                self._add_evidence(cell, test.met)
             if cell not in self._best_by_cell or _weight(test) > _weight(self._best_by_cell[cell][0]):
                 self._best_by_cell[cell] = test, run
         for damage in guarantees.damage:
             if not damage.is_confirmed:
                 self.add_finding(_MISSING, damage, run)
+
+    def _add_evidence(self, cell: tuple[str, str], met: Circumstances | None) -> None:
+        if met is None:
+            self._earlier_runs_by_cell[cell] += 1
+        else:
+            self._held_runs_by_cell[cell] += 1
+            self._met_by_cell[cell] = _add(self._met_by_cell.get(cell), met)
 
     def add_finding(self, label: str, damage: Damage, run: str) -> None:
         faults = frozenset(damage.faults or [NO_FAULT])
@@ -193,7 +224,9 @@ class TableBuilder:
             GuaranteeRow(guarantee, tuple(self._cell(guarantee, kind, sightings) for kind in columns))
             for guarantee in sorted(self._guarantees - minor, key=lambda name: (severity_rank(name), name))
         ]
-        return ConsistencyTable(self.system, tuple(rows)) if rows and columns else None
+        unrecorded = {kind for _, kind in self._earlier_runs_by_cell}
+        never_met = describe_never_met({kind: met for kind, met in self._met_by_kind.items() if kind not in unrecorded})
+        return ConsistencyTable(self.system, tuple(rows), tuple(never_met)) if rows and columns else None
 
     def _smallest_sightings(self) -> Iterable[_Sighting]:
         """Leave out a sighting under several kinds of fault if the same finding needs only some of them."""
@@ -222,7 +255,12 @@ class TableBuilder:
             return _open_cell(kind, "not tested", self._why_no_test(kind))
         if isinstance(best[0], MissedTest) and guarantee in (WRITES_KEPT, DELETES_KEPT) and kind in self._fatal_kinds:
             return _open_cell(kind, "not tested", _NEVER_RESTARTED)
-        return self._cell_of_test(*best)
+        cell = self._cell_of_test(*best)
+        if (kind, cell.state) == (POWER_LOSS, "held"):
+            crash = self._cell(guarantee, CRASH, sightings)
+            if crash.state == "violated":
+                return _open_cell(kind, "unknown", _FAILS_IN_CRASH, crash.evidence[0].run)
+        return cell
 
     def _why_no_test(self, kind: str) -> str:
         if kind in self._injected_kinds:
@@ -243,9 +281,24 @@ class TableBuilder:
         if missing := self._leader_hits.missing(test.guarantee, kind):
             targets = "the leader" if missing == [LEADER] else ", ".join(missing)
             return _open_cell(kind, "not tested", LEADER_HIT.explain(f"no conclusive run has hit {targets}"))
-        others = self._held_runs_by_cell[test.guarantee, kind] - 1
+        return self._held_cell(test, run)
+
+    def _held_cell(self, test: GuaranteeTest, run: str) -> Cell:
+        guarantee, kind = test.guarantee, test.faults
+        met = self._met_by_cell.get((guarantee, kind))
+        others = self._earlier_runs_by_cell[guarantee, kind]
+        if met is None:
+            evidence, thin = test.detail or _EARLIER_RULES, ""
+            others -= 1
+        else:
+            evidence = describe_evidence(guarantee, kind, met, self._held_runs_by_cell[guarantee, kind])
+            thin = why_thin(guarantee, kind, met)
         more = f"; {counted(others, 'more run')}" if others > 0 else ""
-        return Cell(kind, "held", (CellEntry("held", run),), rests_on=f"{test.detail or _EARLIER_RULES}{more}")
+        return Cell(kind, "held", (CellEntry("held", run),), rests_on=evidence + more, met=met, thin=thin)
+
+
+def _add(known: Circumstances | None, met: Circumstances) -> Circumstances:
+    return met if known is None else Circumstances.total([known, met], of_one_run=False)
 
 
 def _open_cell(kind: str, state: CellState, reason: str, run: str = "") -> Cell:

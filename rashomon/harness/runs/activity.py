@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from rashomon.harness.history.ballast import VALUE_LENGTH, is_ballast_key
+from rashomon.harness.history.circumstances import DEQUEUE
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.functions import DELETE, OVERWRITES
 from rashomon.harness.history.operations import TRANSACTION
@@ -27,6 +29,12 @@ class Activity:
     """
 
     writes: list[Change] = field(default_factory=list)
+    written_bytes: list[int] = field(default_factory=lambda: [0])
+    """The size of all values after each number of `writes`."""
+    first_by_function: dict[str, int] = field(default_factory=dict)
+    """When each kind of change was first acknowledged."""
+    dequeues: list[Change] = field(default_factory=list)
+    """The dequeues that have removed an element before the final reads."""
     lasting_writes: list[Change] = field(default_factory=list)
     lasting_deletes: list[Change] = field(default_factory=list)
     """With stale reads, a delete counts only if its replica had served the value, because it may lose otherwise."""
@@ -84,9 +92,12 @@ class ActivityReader:
             self._activity.last_success_by_replica[event.get("replica")] = event["time"]
         if is_final:
             self._finally_read.update(keys_of(operation) if has_succeeded else ())
-        elif self._is_read(operation) or operation["f"] == "dequeue":  # a dequeue leaves nothing to read back
+        elif self._is_read(operation) or operation["f"] == DEQUEUE:  # a dequeue leaves nothing to read back
             if has_succeeded:
                 self._add_read(event)
+            if has_succeeded and operation["f"] == DEQUEUE and event.get("result") is not None:
+                self._activity.dequeues.append(Change(called, event["time"]))
+                self._activity.first_by_function.setdefault(DEQUEUE, event["time"])
         elif operation["f"] == DELETE or event.get("result") is not False:
             had_value = operation["key"] in self._writes_by_key
             self._forget(_overwritten_keys(operation))
@@ -114,11 +125,14 @@ class ActivityReader:
 
     def _add_change(self, operation: Operation, replica: str | None, change: Change, had_value: bool) -> None:
         place = (operation["key"], replica)
+        self._activity.first_by_function.setdefault(operation["f"], change.acknowledged)
         if operation["f"] == DELETE:
             if had_value and (place in self._served or not self._may_be_stale):
                 self._deletes_by_key[operation["key"]] = [change]
             return
         self._activity.writes.append(change)
+        size = VALUE_LENGTH if is_ballast_key(operation["key"]) else len(str(operation["value"]))
+        self._activity.written_bytes.append(self._activity.written_bytes[-1] + size)
         for key in written_keys(operation):
             self._writes_by_key.setdefault(key, []).append(change)
         if self._may_be_stale and operation["f"] in OVERWRITES:

@@ -27,6 +27,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.explanation.path_cause import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
 from rashomon.harness.report.fault_kinds import NETWORK, faults_behind, in_order, kinds_of_injections, stops_all
 from rashomon.harness.run_result import Damage
+from rashomon.harness.runs.exposure import Exposure
 from rashomon.harness.runs.fault_suspects import FaultSuspects
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -60,6 +61,7 @@ def find_damage(
     injections: Sequence[RecordedInjection],
     has_stopped_waiting: bool,
     history: Sequence[Event],
+    exposure: Exposure | None = None,
 ) -> list[Damage]:
     """Return the damage that the findings show, the worst first. The effects of a loss are part of that loss."""
     classified = list(_classify(spec, checks))
@@ -93,6 +95,7 @@ def find_damage(
             cause=cause,
             finding=item.number,
             is_confirmed=not (has_stopped_waiting and needs_wait),
+            met=exposure.circumstances(faults) if exposure and faults else None,
         )
         damage_by_key.setdefault((guarantee, item.anomaly, damage.cause, damage.were_all_down, *damage.faults), damage)
     return sorted(damage_by_key.values(), key=lambda damage: (severity_rank(damage.guarantee), damage.finding))

@@ -1,20 +1,22 @@
 """Decides whether a fault has exposed a guarantee, so that the run could have seen a violation under that fault.
 
-It evaluates the rules of `rashomon.harness.report.held_rules` that depend on the faults and on the timing of the operations.
+It measures the `Circumstances` of each fault, and evaluates the rules of `rashomon.harness.report.held_rules`
+that depend on the faults and on the timing of the operations.
 """
 
 from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import cached_property
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.targets import LEADER
-from rashomon.harness.checkers.guarantees import DELETES_KEPT, REPLICAS_RECOVER, WRITES_KEPT
 from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.circumstances import CLEAN_EXIT, EVENT_BY_FILE_STATE, PARTIAL_FILE, Circumstances
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report import held_rules as rules
 from rashomon.harness.report.fault_kinds import CRASH, MEMBERSHIP, POWER_LOSS, RESTART, kind_of_injection
@@ -22,7 +24,7 @@ from rashomon.harness.report.held_rules import LONG_OUTAGE_SECONDS, HeldRule
 from rashomon.harness.runs.activity import Activity, Change
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.system import EVENTUAL, System
-from rashomon.harness.text import counted, list_first, list_names
+from rashomon.harness.text import list_first
 
 _MAX_LISTED = 3
 
@@ -67,18 +69,21 @@ class Exposure:
         self._lasting_writes = _ChangeTimes(activity.lasting_writes)
         self._lasting_deletes = _ChangeTimes(activity.lasting_deletes)
         self._lasting_overwrites = _ChangeTimes(activity.lasting_overwrites)
+        self._dequeues = _ChangeTimes(activity.dequeues)
+        self._met_by_number: dict[int | None, Circumstances] = {}
 
     def unmet_rules(self, fault: RecordedInjection | None) -> dict[HeldRule, str]:
         """Return the rules that a fault does not meet, each with its facts. The caller selects those that apply to a cell."""
         activity = self._activity
+        met = self._met_by(fault)
         end = self._end(fault)
         outage_end = None if fault is None else self._end_of_total_outage(fault)
         exposed_until = end if outage_end is None else outage_end
         allows_conflicts = self._system.consistency == EVENTUAL and activity.has_overwrites
         is_met = {
-            rules.EARLIER_WRITE: self._writes.before(end) > 0,
-            rules.LASTING_WRITE: self._lasting_writes.before(exposed_until) > 0,
-            rules.LASTING_DELETE: self._lasting_deletes.before(exposed_until) > 0,
+            rules.EARLIER_WRITE: met.writes > 0,
+            rules.LASTING_WRITE: met.lasting_writes > 0,
+            rules.LASTING_DELETE: met.lasting_deletes > 0,
             rules.LASTING_OVERWRITE: self._lasting_overwrites.before(exposed_until) > 0 or not allows_conflicts,
         }
         if fault is None:
@@ -93,7 +98,7 @@ class Exposure:
             rules.CUT_OFF_READ: not self._missed_stale_reads,
             rules.ALL_DOWN: outage_end is not None,
             rules.RESTART_FROM_DISK: self._is_followed_by_own_restart(fault),
-            rules.MISSED_WRITES: needs_all or (_separates_servers(fault) and self._lasting_writes.during(fault) > 0),
+            rules.MISSED_WRITES: needs_all or (_separates_servers(fault) and met.missed_writes > 0),
             rules.NO_LATER_RESTART: not any(_may_repair(restart, fault) for restart in self._restarts),
             rules.HEALED: fault.healing not in ("failed", "ineffective"),
         }
@@ -118,24 +123,40 @@ class Exposure:
             hits_by_kind.setdefault(kind_of_injection(fault), set()).update(hit.intersection(self.leaders))
         return {kind: sorted(hit) for kind, hit in hits_by_kind.items() if hit}
 
-    def describe(self, guarantee: str, fault: RecordedInjection | None) -> str:
-        """Return what `held` rests on, such as `kill of n2, 31 writes to catch up on`."""
+    def circumstances(self, faults: Iterable[RecordedInjection | None]) -> Circumstances:
+        """Return what some of the run's faults have met."""
+        return Circumstances.total(list(map(self._met_by, faults)), of_one_run=True)
+
+    def _met_by(self, fault: RecordedInjection | None) -> Circumstances:
+        number = None if fault is None else fault.number
+        if number not in self._met_by_number:
+            self._met_by_number[number] = self._measure(fault)
+        return self._met_by_number[number]
+
+    def _measure(self, fault: RecordedInjection | None) -> Circumstances:
         end = self._end(fault)
-        if guarantee == WRITES_KEPT:
-            evidence = f"{counted(self._lasting_writes.before(end), 'write')} read back"
-        elif guarantee == DELETES_KEPT:
-            evidence = f"{counted(self._lasting_deletes.before(end), 'deleted key')} read again"
-        elif guarantee == REPLICAS_RECOVER and fault is not None:
-            missed = self._lasting_writes.during(fault)
-            evidence = f"{counted(missed, 'write')} to catch up on" if missed else "no write to catch up on"
-        else:
-            evidence = counted(self._writes.before(end), "write")
+        outage_end = None if fault is None else self._end_of_total_outage(fault)
+        exposed_until = end if outage_end is None else outage_end
+        writes = self._writes.before(end)
+        remaining = self._writes.before(exposed_until) - self._dequeues.before(end if fault is None else fault.began)
+        met = Circumstances(
+            writes=writes,
+            lasting_writes=max(0, min(self._lasting_writes.before(exposed_until), remaining)),
+            lasting_deletes=self._lasting_deletes.before(exposed_until),
+            written_bytes=None if self._spec.cluster_kind.is_simulated else self._activity.written_bytes[writes],
+        )
         if fault is None:
-            return evidence
-        parts = [f"{fault.fault} of {list_names(fault.targets)}" if fault.targets else fault.fault, evidence]
-        if fault.is_power_loss and guarantee == WRITES_KEPT and (files := self._power_files("reached")):
-            parts.append(f"data in {list_first(files, 1)}")
-        return ", ".join(parts)
+            return met
+        changes = [name for name, time in self._activity.first_by_function.items() if time < fault.began]
+        reach = fault.power_reach if fault.power_reach and fault.power_reach.outcome == "reached" else None
+        return replace(
+            met,
+            faults=1,
+            missed_writes=self._lasting_writes.during(fault),
+            events=[*changes, *_effects_of(fault)],
+            data_files=list(reach.files) if reach else [],
+            renamed_files=list(reach.renamed) if reach else [],
+        )
 
     def _end(self, fault: RecordedInjection | None) -> float:
         return self._first_fault if fault is None else _end_of(fault)
@@ -192,12 +213,21 @@ class Exposure:
             return {}
         outcomes = {fault.power_reach.outcome for fault in self._verified if fault.power_reach}
         if "untracked" in outcomes:
-            return {rules.TRACKED_FILES: list_first(self._power_files("untracked"), _MAX_LISTED)}
+            return {rules.TRACKED_FILES: list_first(self._untracked_files(), _MAX_LISTED)}
         return {} if "reached" in outcomes else {rules.REACHED_DATA: ""}
 
-    def _power_files(self, outcome: str) -> list[str]:
+    def _untracked_files(self) -> list[str]:
         reaches = (fault.power_reach for fault in self._verified if fault.power_reach)
-        return list(dict.fromkeys(file for reach in reaches if reach.outcome == outcome for file in reach.files))
+        return list(dict.fromkeys(file for reach in reaches if reach.outcome == "untracked" for file in reach.files))
+
+
+def _effects_of(fault: RecordedInjection) -> Iterator[str]:
+    """Yield how the fault's targets have ended, and in which states it has left their files."""
+    if any(row.get("was_killed") is False for row in fault.measurements):
+        yield CLEAN_EXIT
+    for replica in fault.targets:
+        for file in fault.partial_files(replica).values():
+            yield from (PARTIAL_FILE, EVENT_BY_FILE_STATE[file.state])
 
 
 def _end_of(fault: RecordedInjection) -> float:

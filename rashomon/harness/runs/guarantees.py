@@ -60,6 +60,7 @@ from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.report import held_rules as rules
+from rashomon.harness.report.cell_evidence import describe_evidence
 from rashomon.harness.report.fault_kinds import NO_FAULT, faults_behind, kind_of_injection, kinds_of_injections
 from rashomon.harness.report.held_rules import RULES, HeldRule
 from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
@@ -136,11 +137,16 @@ class GuaranteeEvidence:
         doubts = self._doubts_about_client(checks)
         summary = RunGuarantees(
             names=list(self._names()),
-            damage=find_damage(self._spec, checks, self._injections, self._has_stopped_waiting, self._history),
+            damage=find_damage(
+                self._spec, checks, self._injections, self._has_stopped_waiting, self._history, self._exposure
+            ),
             doubts=[rule.name for rule in doubts],
             leaders=self._exposure.leaders,
             hits=self._exposure.hits(),
         )
+        for kind, attempts in self._faults_by_kind.items():
+            if effective := [fault for fault, _ in attempts if fault and fault.had_effect]:
+                summary.met[kind] = self._exposure.circumstances(effective)
         unmet_by_run = dict.fromkeys(doubts, "") | self._unmet_by_run(checks, is_sound)
         violated = violated_guarantees(self._spec, checks)
         silent = _statistic(checks, Liveness.name, "silent_replicas")
@@ -180,12 +186,15 @@ class GuaranteeEvidence:
             summary.obstacles.setdefault(guarantee, {})[kind] = obstacles[-1]
         else:
             summary.passed.setdefault(guarantee, []).append(kind)
-        fault, unmet = max(attempts, key=lambda attempt: attempt.progress)
+        unmet = max(attempts, key=lambda attempt: attempt.progress).unmet
         if observed is not None:
             summary.tests.append(observed)
         elif not unmet:
-            detail = self._exposure.describe(guarantee, fault)
-            summary.tests.append(GuaranteeTest(guarantee=guarantee, faults=kind, outcome=success, detail=detail))
+            met = self._exposure.circumstances(attempt.fault for attempt in attempts if not attempt.unmet)
+            detail = describe_evidence(guarantee, kind, met)
+            summary.tests.append(
+                GuaranteeTest(guarantee=guarantee, faults=kind, outcome=success, detail=detail, met=met)
+            )
         elif (rule := next(iter(unmet))).state == "unknown":
             summary.tests.append(GuaranteeTest(guarantee=guarantee, faults=kind, reason=rule.name, detail=unmet[rule]))
         else:

@@ -165,6 +165,7 @@ class ClientContext:
     """The highest operation number that a client has planned, including its lag. See `Workload.plan_in_step`."""
     is_cluster_gone: Callable[[], bool] = lambda: False
     """Returns whether all replicas have exited for good after the recovery."""
+    is_fault_near: Callable[[], bool] = lambda: False
 
     def must_give_up(self, deadline: float) -> bool:
         """Return whether a client that waits for a success has to stop trying."""
@@ -234,7 +235,10 @@ class ClientProcess(ABC):
         context, workload = self.context, self.context.workload
         self._lag = max(self._lag, context.furthest_number - self._number)
         context.furthest_number = self._number + self._lag
-        return workload.bind(workload.plan_in_step(self.process, self._number, self._lag), self._memory)
+        planned = workload.plan_in_step(self.process, self._number, self._lag)
+        if workload.keeps_backlog and context.is_fault_near():
+            planned = workload.near_fault(planned)
+        return workload.bind(planned, self._memory)
 
     def perform(
         self, operation: Operation, selector: ReplicaSelector | None = None, before_retry: BeforeRetry = back_off

@@ -22,7 +22,7 @@ _BACKLOG = 3
 A process ends with its first unknown outcome. A queue therefore holds more values than such dequeues can excuse.
 """
 _SEEDS_PER_MIXED_RUN = 4
-"""With `at_least_once`, only one of this many seeds dequeues before the drain.
+"""With `at_least_once`, only one of this many seeds keeps dequeuing around faults.
 
 Each dequeue that a fault interrupts excuses a missing value, which hides the loss of the last few values at a crash.
 """
@@ -56,7 +56,7 @@ class QueueOptions(StoredValueOptions):
     at_least_once: bool = Field(
         default=False,
         description="Whether duplicates and order are only measured, by the checker `at-least-once`. An interrupted "
-        "dequeue can hide a lost element, so with the default weights, only the drain then dequeues, unless the seed is a "
+        "dequeue can hide a lost element, so with the default weights, dequeues then pause around faults, unless the seed is a "
         "multiple of 4. It is the default for a description with `delivery: at-least-once`.",
     )
     single_queue: bool = Field(
@@ -97,19 +97,22 @@ class Queue(KeyedWorkload):
         return self.key_name(0, 0, False) if self.options.single_queue else super().key(process, number)
 
     @property
-    def _only_drains(self) -> bool:
+    def _pauses_dequeues(self) -> bool:
         has_default_mix = (self.options.enqueue, self.options.dequeue) == (_ENQUEUE_WEIGHT, _DEQUEUE_WEIGHT)
         return self.options.at_least_once and has_default_mix and self.seed % _SEEDS_PER_MIXED_RUN != 0
 
     def plan(self, process: int, number: int) -> Operation:
         weights = {"enqueue": self.options.enqueue, "dequeue": self.options.dequeue}
-        if self._only_drains:
-            del weights["dequeue"]
         f = choose_by_weight(self.rng(process, number), weights)
         key = self.key(process, number)
         if f == "dequeue" and self.options.at_least_once:
             return _PlannedDequeue(f=f, key=key, value=None, spare=self.value(process, number))
         return {"f": f, "key": key, "value": self.value(process, number) if f == "enqueue" else None}
+
+    def near_fault(self, planned: Operation) -> Operation:
+        if self._pauses_dequeues and (spare := planned.get("spare")) is not None:
+            return {"f": "enqueue", "key": planned["key"], "value": spare}
+        return planned
 
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
         if (spare := planned.get("spare")) is None:

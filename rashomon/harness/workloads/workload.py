@@ -276,6 +276,10 @@ class Workload(ABC):
         """
         return self.plan(process, number)
 
+    def near_fault(self, planned: Operation) -> Operation:
+        """Return what to plan instead if a fault may interrupt the operation. Called only with `keeps_backlog`."""
+        return planned
+
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
         """Return the operation to send, after adapting the planned operation to the results stored in `memory`.
 

@@ -81,6 +81,7 @@ class LocalDisks:
         """The part of a description that runs before a replica's first start."""
         self._startup_files: set[str] = set()
         """The files that lost data in a power loss and were last written before the workload began, such as `n1/id`."""
+        self._renamed_files: set[str] = set()
         self._disks: dict[str, _ReplicaDisk] = {}
         self._points: WatchedPoints | None = None
         self._requesting = threading.Lock()
@@ -263,6 +264,7 @@ class LocalDisks:
         if loses_power:
             reach = power_reach(surveys, bool(tracer_by_index))
             fields["power_reach"] = asdict(reach)
+            self._renamed_files.update(reach.renamed)
             outside = [name for name in reach.files if name.startswith(tuple(f"{replica}:" for replica in surveys))]
             if reach.outcome == "untracked":
                 self._kept.update(dict.fromkeys(outside, "outside the replica's directory or volumes"))
@@ -295,7 +297,12 @@ class LocalDisks:
 
     def notes(self) -> list[str]:
         notes = []
-        if self._lost_bytes and not any(self._lost_bytes):
+        if renamed := sorted(self._renamed_files):
+            notes.append(
+                f"the rename of {list_first(renamed, _MAX_LISTED)} was not followed by a sync of its directory: a real "
+                "power loss can undo such a rename, but the simulated one does not"
+            )
+        elif self._lost_bytes and not any(self._lost_bytes):
             files = "the files that could be tracked" if self._kept else "the replicas' directories"
             notes.append(
                 f"no power loss in this run discarded a single byte: there was no unsynced data in {files} "

@@ -26,7 +26,8 @@ def power_reach(survey_by_replica: Mapping[str, ReplicaSurvey], has_tracers: boo
     untracked = {replica: _untracked_files(survey.files, stored) for replica, survey in survey_by_replica.items()}
     if any(untracked.values()):
         return PowerReach("untracked", _names(untracked))
-    return PowerReach("reached", _names(data)) if any(data.values()) else PowerReach("no data")
+    renamed = {replica: [file for file in files if file.has_unsynced_rename] for replica, files in data.items()}
+    return PowerReach("reached", _names(data), _names(renamed)) if any(data.values()) else PowerReach("no data")
 
 
 def _is_log(file: SurveyedFile) -> bool:

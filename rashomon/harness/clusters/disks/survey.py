@@ -69,6 +69,7 @@ class SurveyedFile(NamedTuple):
     """The tracers that the file had at the crash."""
     discarded: Sequence[str] = ()
     """The tracers that the power loss removed."""
+    has_unsynced_rename: bool = False
 
 
 class ReplicaSurvey(NamedTuple):
@@ -146,6 +147,7 @@ class FileSurvey:
                 has_unseen_changes=use.has_unseen_changes or has_unseen_changes,
                 held=sorted(found),
                 discarded=sorted(found - found_after.get(name, found)),
+                has_unsynced_rename=use.has_unsynced_rename,
             )
             if found or name not in unchanged:
                 files.append(file)

@@ -18,6 +18,8 @@ _FOR_WRITING = re.compile(rb"\bO_(?:WRONLY|RDWR)\b")
 _SYNCHRONOUS = re.compile(rb"O_D?SYNC\b")
 _NO_FILE = re.compile(r"/(?:proc|sys|dev(?!/shm/))/")
 _LAST_STANDARD_DESCRIPTOR = 2
+_SYNC_DELAY_SECONDS = 0.5
+"""A rename that is younger than this at the end of the trace may have been about to be synced."""
 _MAX_SAMPLE_BYTES = 2**18
 _MAX_SAMPLED_BYTES = 2**22
 
@@ -31,6 +33,8 @@ class FileUse:
     is_synchronous: bool = False
     has_unseen_changes: bool = False
     """Whether the file may have changed without a write call, as through a shared mapping."""
+    has_unsynced_rename: bool = False
+    """Whether the file got its name by a rename, and its directory was not synced afterwards."""
     sample: bytearray = field(default_factory=bytearray)
     """The first written bytes of a file outside the tracked directories."""
 
@@ -46,9 +50,16 @@ class FileActivity:
         self._use_by_path: dict[str, FileUse] = {}
         self._working_directory = "/"
         self._sampled_bytes = 0
+        self._renamed_at_by_directory: dict[str, dict[str, float]] = {}
+        """For each path, the time of the oldest rename that awaits a sync of its directory."""
+        self._last_call_at = 0.0
 
     def uses(self) -> dict[str, FileUse]:
         """Return the uses by the name of the file. Files outside the tracked directories have their absolute paths."""
+        for renamed_at_by_path in self._renamed_at_by_directory.values():
+            for path, renamed_at in renamed_at_by_path.items():
+                if use := self._use_by_path.get(path):
+                    use.has_unsynced_rename = renamed_at < self._last_call_at - _SYNC_DELAY_SECONDS
         return {self._tracked_name(path) or path: use for path, use in self._use_by_path.items()}
 
     def observe(self, calls: Iterable[tuple[LoggedCall, bool]]) -> Iterator[tuple[LoggedCall, bool]]:
@@ -59,13 +70,17 @@ class FileActivity:
             yield call, has_ended
 
     def _count(self, call: LoggedCall) -> None:
+        self._last_call_at = call.started_at
         if call.name in _WRITES:
             self._write(call)
         elif call.name in _OPENS:
             self._open(call)
         elif call.name in ("fsync", "fdatasync"):
+            self._renamed_at_by_directory.pop(parse_descriptor(call.text).path, None)
             if call.started_at >= self._since and (use := self._use(call.text)):
                 use.syncs += 1
+        elif call.name in ("sync", "syncfs"):
+            self._renamed_at_by_directory.clear()
         elif call.name == "mmap":
             self._map(call)
         elif call.name in ("sendfile", "copy_file_range", "splice"):
@@ -125,3 +140,5 @@ class FileActivity:
             use.writes += replaced.writes
             use.syncs += replaced.syncs
             self._use_by_path[paths[1]] = use
+            unsynced = self._renamed_at_by_directory.setdefault(posixpath.dirname(paths[1]), {})
+            unsynced.setdefault(paths[1], call.started_at)

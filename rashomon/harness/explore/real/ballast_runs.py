@@ -13,6 +13,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import BALLAST_PATTERNS, BALLAST_RUN, POINT_RUNS
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import Trial
+from rashomon.harness.workloads import WORKLOADS
 
 _MIN_MIB = 4  # the runs with long values write that much anyway
 _MAX_RUNS = 2
@@ -37,6 +38,19 @@ def ballast_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Tri
         choice = replace(choice, replicas=1, load=replace(choice.load, dedicated_readers=False))
     if not plan.subject.why_impossible(choice):
         yield Trial("shape", subject, choice, BALLAST_RUN, is_first_pass=True)
+
+
+def is_ballast_ahead(plan: Plan, state: SearchState, subject: int) -> bool:
+    """Return whether the run is due, or waits only for the test of values."""
+    workload = next(iter(plan.subject.workloads), "")
+    if workload in plan.learned.values:
+        return any(ballast_trials(plan, state, subject))
+    takes_ballast = (
+        workload in plan.workloads_with_varied_values() and BALLAST_MIB in WORKLOADS[workload].Options.model_fields
+    )
+    if not (takes_ballast and plan.needs_values() and plan.subject.explore.ballast_mib):
+        return False
+    return any(plan.with_pattern(BALLAST_RUN, pattern) for pattern in BALLAST_PATTERNS)
 
 
 def works_alone(state: SearchState, subject: int) -> bool:

@@ -49,6 +49,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         _with_remarks(result.reason, result),
         str(result.directory),
         result.anomalies,
+        seconds=result.seconds.total,
         operations=result.operations.total,
         has_doubts=any(check.verdict == "unknown" for check in result.checks),
         is_overloaded=any(OVERLOAD in check.statistics for check in result.checks),

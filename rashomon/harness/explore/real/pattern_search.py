@@ -20,6 +20,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import BALLAST_RUN, PATTERNS
 from rashomon.harness.explore.real.stages import completed_patterns, with_later_patterns
 from rashomon.harness.explore.real.state import Purpose, SearchState
+from rashomon.harness.explore.real.thin_cells import strengthening_trials
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 
 _MAX_VALUE_TESTS = 2
@@ -35,6 +36,8 @@ class PatternSearch:
         self._plans = plans
         self._state = state
         self._first_passes: dict[Hashable, list[Trial]] = {}
+        for subject in range(len(plans)) if len(plans) > 1 else ():
+            state.draws_by_subject.setdefault(subject, state.draws)
 
     def workloads(self) -> list[tuple[int, str]]:
         """Return a pair of system index and workload name for each workload, unless its first run without faults did
@@ -109,6 +112,10 @@ class PatternSearch:
         for number, plan in enumerate(self._plans):
             yield from ballast_trials(plan, self._state, number)
 
+    def of_thin_cells(self) -> Iterator[Trial]:
+        for number, plan in enumerate(self._plans):
+            yield from strengthening_trials(plan, self._state, number, self._planned_trials(number))
+
     def openings(self) -> list[Trial]:
         return [trial for trial in self.first_pass() if trial.is_opening]
 
@@ -149,17 +156,25 @@ class PatternSearch:
 
     def trials(self) -> Iterator[Trial]:
         """Yield the next randomized runs."""
-        numbers = range(self._state.draws, self._state.draws + _MAX_SKIPPED)
-        for trial in map(self.randomized, numbers if self.workloads() else ()):
+        for trial in chain.from_iterable(map(self._randomized_trials, range(len(self._plans)))):
             is_known = trial.pattern_key in self._state.shapes_with_findings
             if not is_known and not self._plans[trial.subject].subject.why_impossible(trial.choice):
                 yield trial
+
+    def _randomized_trials(self, subject: int) -> Iterator[Trial]:
+        workloads = self.workloads()
+        first = self._state.draws_by_subject.get(subject, self._state.draws)
+        for number in range(first, first + _MAX_SKIPPED) if workloads else ():
+            if workloads[number % len(workloads)][0] == subject:
+                yield self.randomized(number)
 
     def give_back(self, trials: Sequence[Trial]) -> None:
         """Make the next invocation repeat runs that were interrupted, even if later runs of the plan are complete."""
         for trial in trials:
             if trial.purpose == "shape" and not trial.is_first_pass:
                 self._state.draws = min(self._state.draws, trial.number)
+                if trial.number < self._state.draws_by_subject.get(trial.subject, 0):
+                    self._state.draws_by_subject[trial.subject] = trial.number
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         if trial.purpose == "values":
@@ -200,6 +215,8 @@ class PatternSearch:
         key = trial.pattern_key
         if not trial.is_first_pass:
             state.draws = max(state.draws, trial.number + 1)
+            if trial.number >= state.draws_by_subject.get(trial.subject, math.inf):
+                state.draws_by_subject[trial.subject] = trial.number + 1
         state.runs_by_shape[key] = state.runs_by_shape.get(key, 0) + 1
         if outcome.verdict == "unknown" and key not in state.undecided_shapes:
             state.undecided_shapes.append(key)

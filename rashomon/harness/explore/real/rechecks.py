@@ -4,7 +4,8 @@ Real runs are not deterministic, so one passing run says little. A finding count
 conclusive repeats (`EarlierFinding.needed`), and even then nothing proves that the bug is gone.
 
 A repeat is conclusive if it has reached the finding's condition, and the finding's guarantee has held there. The condition
-consists of the finding's own kinds of fault, and of its crash points. A fix often changes the calls around a crash point, so
+consists of the finding's own kinds of fault, of the `Circumstances` that all its runs had, and of its crash points. A fix
+often changes the calls around a crash point, so
 new points on the same files can replace a point that no longer occurs. A point that the earlier search knew cannot: the
 store may merely have stopped reaching the code with the bug.
 """
@@ -19,6 +20,7 @@ from rashomon.harness.crash_points import ANY, files_of_point
 from rashomon.harness.explore.real.point_runs import with_more_points
 from rashomon.harness.explore.real.state import EarlierFinding, Purpose, RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.history.circumstances import Circumstances
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.report.fault_kinds import NO_FAULT
 from rashomon.harness.report.held_rules import RULE_BY_NAME, explain_shortfall
@@ -128,6 +130,8 @@ def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
             return f"a new habit of the client could have hidden the finding. {rule.explain()}".rstrip(".")
     untested = [kind for kind in kinds if kind not in outcome.guarantees.passed_kinds(guarantee)]
     if not untested:
-        return ""
+        met = Circumstances.total(list(outcome.guarantees.met.values()), of_one_run=True)
+        lacking = met.lacks(finding.met) if finding.met and kinds != [NO_FAULT] else []
+        return f"the faults met {join_names(lacking)}, unlike those of the finding" if lacking else ""
     shortfall = explain_shortfall(outcome.guarantees, guarantee, untested[0])
     return f'"{guarantee}" was not shown to hold under {join_names(untested)}. {shortfall}'.rstrip(". ")

@@ -14,6 +14,8 @@ one. For example, a search of a store with a leader begins like this, if run 4 h
     16-17  first pass  two further patterns                    patterns.first_pass
     18     first pass  run 4 again                             _of_worst_finding, every=4
 
+With several systems, the one that has had the least time goes through the table first, so that they share the time evenly.
+
 Run 15 does not repeat the finding, because that row gets only every fourth run. `Plan._opening` and `playbook.yaml` order the
 runs within a row. `--dry-run` prints the phase of each run, and omits the tests of values, which do not count as runs.
 """
@@ -35,6 +37,7 @@ from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_search import PointSearch
 from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.repeats import Repeats
+from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.steps import StepSearch
 from rashomon.harness.explore.real.trials import Trial
@@ -43,6 +46,8 @@ from rashomon.harness.explore.real.trigger_search import TriggerSearch
 _SHARE_FOR_REPETITIONS = 0.2
 """The last part of the budget, in which the repetitions of findings precede the remaining fault patterns."""
 _SHARE_BEFORE_BALLAST = 1 / 3
+_EARLIER_RESULTS = "earlier results"
+"""The phase whose runs do not wait for their system's turn."""
 
 
 def is_ending(used: float, limit: float | None) -> bool:
@@ -66,10 +71,15 @@ class ScheduleRow(NamedTuple):
     If a run with a share needs the machine for itself, it is skipped while other clusters are running.
     """
 
-    def next_trial(self, started: Sequence[Purpose], running: Collection[Trial]) -> Trial | None:
+    def next_trial(
+        self, started: Sequence[Purpose], running: Collection[Trial], subject: int | None = None
+    ) -> Trial | None:
+        """Return the row's next run, of the system with the index `subject` if that is given."""
         latest = started[::-1][: self.every - 1]
         busy = {stage.series for trial in running for stage in (trial, *trial.later)}
         for trial in self.trials() if self.when else ():
+            if subject not in (None, trial.subject):
+                continue
             if trial.purpose in latest:
                 break
             would_stop_others = running and self.every > 1 and not trial.may_share_machine
@@ -109,7 +119,7 @@ class Scheduler:
         is_further_cluster = bool(running) and fits_opening and bool(patterns.openings())
         is_single_replica = all(subject.replicas == [1] for subject in self.subjects)
         return {
-            "earlier results": [
+            _EARLIER_RESULTS: [
                 ScheduleRow(lambda: self.confirmations.pending),
                 ScheduleRow(self.rechecks.trials),
                 ScheduleRow(lambda: repeats.regressions),
@@ -132,6 +142,7 @@ class Scheduler:
                 ScheduleRow(patterns.first_tries),
                 ScheduleRow(patterns.value_tests, when=knows_workloads),
                 ScheduleRow(self._of_worst_finding, every=4),
+                ScheduleRow(patterns.of_thin_cells),
                 ScheduleRow(patterns.of_untried_patterns, when=knows_workloads and is_budget_ending),
                 ScheduleRow(self._promising_points, every=3),
                 ScheduleRow(triggers.trials, when="points" not in started and "moment" not in started),
@@ -166,13 +177,24 @@ class Scheduler:
 
         `running` are the runs that are not recorded yet. `fits_opening` says whether the budget has room for the opening.
         """
-        started = [*(run.purpose for run in self.state.runs), *(trial.purpose for trial in running)]
-        for phase, rows in self._table(started, running, is_budget_ending, fits_opening, needs_ballast).items():
-            for row in rows:
-                if trial := row.next_trial(started, running):
-                    trial = self.patterns.with_later_patterns(trial, running, seconds_left)
-                    return replace(self._with_known_causes(trial), phase=phase)
+        for subject in self._by_used_time(running):
+            started = [run.purpose for run in self.state.runs if run.subject == subject]
+            started += [trial.purpose for trial in running if trial.subject == subject]
+            for phase, rows in self._table(started, running, is_budget_ending, fits_opening, needs_ballast).items():
+                for row in rows:
+                    if trial := row.next_trial(started, running, None if phase == _EARLIER_RESULTS else subject):
+                        trial = self.patterns.with_later_patterns(trial, running, seconds_left / len(self.plans))
+                        return replace(self._with_known_causes(trial), phase=phase)
         return None
+
+    def _by_used_time(self, running: Collection[Trial]) -> list[int]:
+        """Return the indexes of the systems, beginning with the one whose runs have taken the least time."""
+
+        def used_seconds(subject: int) -> float:
+            expected = sum(expected_seconds(trial.choice) for trial in running if trial.subject == subject)
+            return self.state.seconds_by_subject.get(subject, 0.0) + expected
+
+        return sorted(range(len(self.plans)), key=used_seconds)
 
     def _ballast_trials(self) -> Iterator[Trial]:
         """Yield the run with ballast, or the test of values that it waits for. Both have a system's first workload."""

@@ -14,6 +14,7 @@ from rashomon.harness.explore.real.findings import add_findings
 from rashomon.harness.explore.real.pattern_search import tried_patterns
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.schedule import Scheduler
+from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.state import Learned, Run, SearchState
 from rashomon.harness.explore.real.subject import Entry, Subject
 from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Trial
@@ -52,6 +53,8 @@ class Search(Scheduler):
         """Record the outcome of a run."""
         state, learned = self.state, self.plans[trial.subject].learned
         self.confirmations.remove(trial)
+        seconds = outcome.seconds or expected_seconds(trial.choice)
+        state.seconds_by_subject[trial.subject] = state.seconds_by_subject.get(trial.subject, 0.0) + seconds
         if trial.purpose == "values":
             self.patterns.record(trial, outcome)
             return

@@ -35,7 +35,7 @@ def expected_seconds(choice: RunChoice, failover_seconds: float = 0.0) -> float:
 def with_later_patterns(plan: Plan, first: Trial, untried: Iterable[Trial], seconds_left: float) -> Trial:
     """Return the run of a pattern, extended by the `untried` patterns that can begin within the budget."""
     cluster_seconds = plan.learned.cluster_seconds or 0.0
-    if cluster_seconds < _MIN_CLUSTER_SECONDS or not _has_plain_schedule(first):
+    if cluster_seconds < _MIN_CLUSTER_SECONDS or not has_plain_schedule(first):
         return first
     seconds = min(_WORK_PER_CLUSTER_SECOND * cluster_seconds, _MAX_WORK_SECONDS, seconds_left - cluster_seconds)
     trial = first
@@ -52,14 +52,14 @@ def with_later_patterns(plan: Plan, first: Trial, untried: Iterable[Trial], seco
     return trial
 
 
-def _has_plain_schedule(trial: Trial) -> bool:
+def has_plain_schedule(trial: Trial) -> bool:
     is_timed = all("mix" not in item and "at_seconds" in schedule_of(item) for item in trial.choice.faults)
     return trial.words in PATTERNS and trial.choice.skips_idle_time and is_timed
 
 
 def _can_follow(first: Trial, later: Trial) -> bool:
     """Return whether a pattern loses nothing if it gets the workload and the used cluster of another."""
-    if not _has_plain_schedule(later):
+    if not has_plain_schedule(later):
         return False
     pattern = PATTERNS[later.words]
     needs_young_store = pattern.begins_empty or later.words in FIRST_OF_THEIR_KIND
@@ -87,6 +87,13 @@ def _joined(first: RunChoice, later: RunChoice) -> RunChoice:
         faults_name=f"{stages[0].name}, then {rest}",
         stages=[*stages, Stage(later.faults_name, first.seconds)],
     )
+
+
+def with_longer_start(choice: RunChoice, seconds: int) -> RunChoice:
+    """Return a run whose clients work for longer before its first fault. It needs a plain schedule."""
+    faults = [_delayed(item, seconds) for item in choice.faults]
+    name = f"{choice.faults_name}, after more operations"
+    return replace(choice, seconds=choice.seconds + seconds, faults=faults, faults_name=name, skips_idle_time=False)
 
 
 def single_stages(choice: RunChoice) -> Iterator[RunChoice]:

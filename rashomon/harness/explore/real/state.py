@@ -17,6 +17,7 @@ from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.sightings import DamageSighting
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.ballast import BallastRecord
+from rashomon.harness.history.circumstances import Circumstances
 from rashomon.harness.history.flow_trials import PairProgress
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
@@ -240,6 +241,8 @@ class RealFinding(BaseModel):
     """The other anomalies of the runs that showed the finding."""
     sightings: list[Damage] = []
     """The distinct damage with which runs have shown the finding. Empty for a flow."""
+    met: Circumstances | None = None
+    """What the faults have met in every run that showed the finding. None if one of these runs has not recorded it."""
     anchor: int | None = Field(default=None, ge=0)
     """The index in `SearchState.sightings` that ties the finding to its group. None for a flow, and in earlier versions."""
     merged_into: int | None = Field(default=None, ge=0)
@@ -383,7 +386,11 @@ class SearchState(BaseModel):
     """By the index of the system. Earlier versions did not store them."""
     seed: int
     seconds: float = 0.0
+    seconds_by_subject: dict[int, float] = {}
+    """The time that the runs of each system have taken. Earlier versions did not store it."""
     draws: int = 0
+    draws_by_subject: dict[int, int] = {}
+    """With several systems, the number of the next randomized run of each. They do not advance at the same pace."""
     runs: list[Run] = []
     findings: list[RealFinding] = []
     """Every finding that has been given a number. `distinct_findings` leaves out those that were merged."""

@@ -114,6 +114,7 @@ class RunOutcome:
     anomalies: Sequence[str] = ()
     trigger_events: Mapping[TriggerKey, int] = field(default_factory=dict)
     overhead_seconds: float | None = None
+    seconds: float | None = field(default=None, kw_only=True)
     exchanges: Sequence[Exchange] = ()
     """The exchanges of the request that the run watched, if its faults had steps."""
     step_findings: Mapping[str, StepFinding] = field(default_factory=dict)

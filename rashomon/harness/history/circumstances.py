@@ -1,0 +1,92 @@
+"""What faults have actually met, as opposed to what was planned for them.
+
+A run measures `Circumstances` for each fault (`runs/exposure.py`). The rules for `held`, the evidence of a cell, the list of
+what never occurred, and the confirmation of a fix all read this one structure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from rashomon.harness.text import counted, list_first
+
+DEQUEUE: Final = "dequeue"
+ENQUEUE: Final = "enqueue"
+CLEAN_EXIT: Final = "clean exit"
+PARTIAL_FILE: Final = "partly written file"
+EVENT_BY_FILE_STATE: Final = {"zeros": "tail of zeros in a file", "torn": "torn append", "hole": "hole in a file"}
+MIB: Final = 2**20
+_MAX_FILES = 8
+
+
+@dataclass(frozen=True, kw_only=True)
+class Circumstances:
+    """What one or several faults have met. Changes count if they were acknowledged before the fault ended."""
+
+    faults: int = 0
+    """The number of faults. It is 0 for the time before the first fault."""
+    writes: int = 0
+    """The number of writes."""
+    lasting_writes: int = 0
+    """The number of writes whose loss the final reads would have shown."""
+    lasting_deletes: int = 0
+    """The same for deletes."""
+    missed_writes: int = 0
+    """The number of lasting writes during the fault."""
+    written_bytes: int | None = None
+    """The size of all written values, for the fault that met the most. None for simulated replicas."""
+    events: list[str] = field(default_factory=list)
+    """The kinds of change before the fault, a `clean exit` of a replica, and the states in which files were left."""
+    data_files: list[str] = field(default_factory=list)
+    """The files with the store's data that a power loss has reached."""
+    renamed_files: list[str] = field(default_factory=list)
+    """Those of them whose rename was not synced, and was not undone."""
+
+    @classmethod
+    def total(cls, parts: Sequence[Circumstances], *, of_one_run: bool) -> Circumstances:
+        """Add up several faults. Those of one run have met the same changes, which count once."""
+
+        def add(counts: Iterable[int]) -> int:
+            return max(counts, default=0) if of_one_run else sum(counts)
+
+        return cls(
+            faults=sum(part.faults for part in parts),
+            writes=add(part.writes for part in parts),
+            lasting_writes=add(part.lasting_writes for part in parts),
+            lasting_deletes=add(part.lasting_deletes for part in parts),
+            missed_writes=add(part.missed_writes for part in parts),
+            written_bytes=max((part.written_bytes for part in parts if part.written_bytes is not None), default=None),
+            events=sorted({event for part in parts for event in part.events}),
+            data_files=sorted({file for part in parts for file in part.data_files})[:_MAX_FILES],
+            renamed_files=sorted({file for part in parts for file in part.renamed_files})[:_MAX_FILES],
+        )
+
+    @classmethod
+    def common(cls, parts: Sequence[Circumstances]) -> Circumstances:
+        """Return the events and the amount of data that each of several runs has had."""
+        events = [event for event in parts[0].events if all(event in part.events for part in parts)]
+        return cls(events=events, written_bytes=min(part.written_bytes or 0 for part in parts))
+
+    def lacks(self, needed: Circumstances) -> list[str]:
+        """Return phrases such as `no torn append` for the events and the amount of data that these faults have not met."""
+        phrases = [f"no {event}" for event in needed.events if event not in self.events]
+        needed_bytes = needed.written_bytes or 0
+        written_bytes = self.written_bytes or 0
+        if needed_bytes >= MIB and 2 * written_bytes < needed_bytes:
+            phrases.append(f"only {format_size(written_bytes)} of data instead of {format_size(needed_bytes)}")
+        return phrases
+
+    @property
+    def lacks_dequeue(self) -> bool:
+        return ENQUEUE in self.events and DEQUEUE not in self.events
+
+    def describe_renames(self) -> str:
+        return f"{counted(len(self.renamed_files), 'unsynced rename')} ({list_first(self.renamed_files, 1)}) not undone"
+
+
+def format_size(size_bytes: int) -> str:
+    if size_bytes >= MIB:
+        return f"{size_bytes / MIB:.1f} MiB"
+    return f"{size_bytes // 1024} KiB" if size_bytes >= 1024 else counted(size_bytes, "byte")

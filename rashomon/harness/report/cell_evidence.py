@@ -1,0 +1,92 @@
+"""Puts `Circumstances` into words: the evidence of a `held`, why that is thin, and what no fault has met."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from rashomon.harness.checkers.guarantees import DELETES_KEPT, REPLICAS_RECOVER, WRITES_KEPT
+from rashomon.harness.history.circumstances import EVENT_BY_FILE_STATE, MIB, Circumstances, format_size
+from rashomon.harness.report.fault_kinds import CRASH, NO_FAULT, PAUSE, POWER_LOSS, RESTART
+from rashomon.harness.text import counted, join_names, list_first
+
+_MIN_WRITES = 10
+_MIN_DELETES = 3
+_LITTLE_DATA_BYTES = 4 * MIB
+_PLURAL_BY_KIND = {PAUSE: "pauses", CRASH: "crashes", POWER_LOSS: "power losses", RESTART: "restarts"}
+_RESTARTING_KINDS = (CRASH, POWER_LOSS, RESTART)
+
+
+def faults_in_plural(kind: str) -> str:
+    return _PLURAL_BY_KIND.get(kind, f"{kind} faults")
+
+
+def _count_faults(kind: str, met: Circumstances) -> str:
+    return counted(met.faults, kind if kind in _PLURAL_BY_KIND else f"{kind} fault", faults_in_plural(kind))
+
+
+def _count_changes(guarantee: str, met: Circumstances) -> str:
+    if guarantee == WRITES_KEPT:
+        return f"{counted(met.lasting_writes, 'write')} read back"
+    if guarantee == DELETES_KEPT:
+        return f"{counted(met.lasting_deletes, 'deleted key')} read again"
+    return counted(met.writes, "write")
+
+
+def describe_evidence(guarantee: str, kind: str, met: Circumstances, runs: int = 1) -> str:
+    """Return what `held` rests on, such as `3 crashes in 2 runs, 310 writes read back, up to 12 KiB written`."""
+    in_runs = f" in {runs:,} runs" if runs > 1 else ""
+    changes = _count_changes(guarantee, met)
+    if kind == NO_FAULT:
+        return changes + in_runs
+    if guarantee == REPLICAS_RECOVER:
+        changes = f"{counted(met.missed_writes, 'write') if met.missed_writes else 'no write'} to catch up on"
+    parts = [_count_faults(kind, met) + in_runs, changes]
+    if guarantee == WRITES_KEPT and kind in _RESTARTING_KINDS:
+        parts += [f"up to {format_size(met.written_bytes)} written"] if met.written_bytes else []
+        parts += [f"data in {list_first(met.data_files, 1)}"] if met.data_files else []
+        parts += _blind_spots(guarantee, kind, met)
+    return ", ".join(parts)
+
+
+def _has_few_changes(guarantee: str, met: Circumstances) -> bool:
+    if guarantee == DELETES_KEPT:
+        return met.lasting_deletes < _MIN_DELETES
+    return (met.lasting_writes if guarantee == WRITES_KEPT else met.writes) < _MIN_WRITES
+
+
+def _blind_spots(guarantee: str, kind: str, met: Circumstances) -> list[str]:
+    if guarantee != WRITES_KEPT or kind not in _RESTARTING_KINDS:
+        return []
+    return [*(["no dequeue"] if met.lacks_dequeue else []), *([met.describe_renames()] if met.renamed_files else [])]
+
+
+def why_thin(guarantee: str, kind: str, met: Circumstances) -> str:
+    """Return why the evidence of a `held` is thin, such as `only 2 writes read back`, or an empty string."""
+    few = [f"only {_count_changes(guarantee, met)}"] if _has_few_changes(guarantee, met) else []
+    return ", ".join([*few, *_blind_spots(guarantee, kind, met)])
+
+
+def needs_more_work(guarantee: str, kind: str, met: Circumstances) -> bool:
+    """Return whether the evidence is thin for a reason that more operations before the fault can remove."""
+    return _has_few_changes(guarantee, met) or (met.lacks_dequeue and bool(_blind_spots(guarantee, kind, met)))
+
+
+def describe_never_met(met_by_kind: Mapping[str, Circumstances]) -> Iterator[str]:
+    """Yield a sentence for each circumstance that none of a system's faults of some kind has met."""
+    restarts = {kind: met_by_kind[kind] for kind in _RESTARTING_KINDS if kind in met_by_kind}
+    sizes = {kind: met.written_bytes for kind, met in restarts.items() if met.written_bytes is not None}
+    if small := {kind: size for kind, size in sizes.items() if size < _LITTLE_DATA_BYTES}:
+        yield f"No {_either(list(small))} came after more than {format_size(max(small.values()))} of written values."
+    if kinds := [kind for kind, met in restarts.items() if met.lacks_dequeue]:
+        yield f"No {_either(kinds)} came after a dequeue."
+    if POWER_LOSS not in sizes:
+        return
+    power = restarts[POWER_LOSS]
+    if states := [f"a {event}" for event in EVENT_BY_FILE_STATE.values() if event not in power.events]:
+        yield f"No power loss left {_either(states)}."
+    if power.renamed_files:
+        yield f"No power loss undid the rename of {join_names(power.renamed_files)}, although its directory was not synced."
+
+
+def _either(names: list[str]) -> str:
+    return " or ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
