@@ -11,7 +11,7 @@ from rich.text import Text
 
 from rashomon.cli.output.terminal import VERDICT_STYLE, print_indented, wraps_lines
 from rashomon.harness.history.values import visible
-from rashomon.harness.report.consistency import CellState, ConsistencyTable
+from rashomon.harness.report.consistency import Cell, CellState, ConsistencyTable
 
 _STYLE_BY_STATE: dict[CellState, str] = {
     "violated": VERDICT_STYLE["violation"],
@@ -21,7 +21,6 @@ _STYLE_BY_STATE: dict[CellState, str] = {
     "unknown": "yellow",
     "not tested": "dim",
 }
-_THIN = " (thin)"
 _COLUMN_GAP = 2
 _Grid = list[list[Text]]
 
@@ -30,11 +29,7 @@ def print_consistency(out: Console, tables: Sequence[ConsistencyTable], names_sy
     for table in tables:
         grid = [[Text(visible(table.system) if names_systems else "", "bold"), *map(_heading, table.columns)]]
         for row in table.rows:
-            cells = (
-                Text(visible(cell.text + (_THIN if cell.thin else "")), _STYLE_BY_STATE.get(cell.state, ""))
-                for cell in row.cells
-            )
-            grid.append([Text(visible(row.guarantee)), *cells])
+            grid.append([Text(visible(row.guarantee)), *map(_cell_text, row.cells)])
         for part in _fit(grid, out.width if wraps_lines(out) else math.inf):
             out.print()
             _print_grid(out, part)
@@ -46,6 +41,10 @@ def print_consistency(out: Console, tables: Sequence[ConsistencyTable], names_sy
             print_indented(out, f"[{_STYLE_BY_STATE[state]}]{state}[/]: {escape(f'{names}. {text}')}", "  ")
         if table.never_met:
             print_indented(out, f"[dim]never occurred[/]: {escape(visible(' '.join(table.never_met)))}", "  ")
+
+
+def _cell_text(cell: Cell) -> Text:
+    return Text("held (thin)", "yellow") if cell.thin else Text(visible(cell.text), _STYLE_BY_STATE.get(cell.state, ""))
 
 
 def _heading(text: str) -> Text:

@@ -1,6 +1,7 @@
 """The rules that a run must meet before a cell of the consistency report is `held`. The manual shows the same table.
 
 `rashomon.harness.runs.guarantees` decides which rules a run meets, and stores the name of the first unmet rule for each cell.
+A rule withholds a cell. A circumstance that only weakens its evidence belongs in `cell_evidence.py`.
 """
 
 from __future__ import annotations

@@ -118,11 +118,13 @@ def test_a_fixed_name_needs_both_operations_and_a_cluster_of_its_own(tmp_path):
 
 
 @pytest.mark.parametrize(("weights", "functions"), [({}, {"enqueue"}), ({"dequeue": 2}, {"enqueue", "dequeue"})])
-def test_a_stated_mix_applies_to_every_seed(tmp_path, weights, functions):
+def test_dequeues_pause_near_a_fault_unless_the_mix_is_stated(tmp_path, weights, functions):
     case = case_of(tmp_path, "jobs", "jobs", delivery="at-least-once").model_copy(update={"seed": 1})
     case.workload.options.update(weights)
     workload = make_workload(case)
-    assert {workload.plan(0, number)["f"] for number in range(50)} == functions
+    planned = [workload.plan(0, number) for number in range(50)]
+    assert {operation["f"] for operation in planned} == {"enqueue", "dequeue"}
+    assert {workload.near_fault(operation)["f"] for operation in planned} == functions
 
 
 @pytest.mark.parametrize(("duplicates", "is_doubted"), [(1, False), (10, True)])

@@ -1,0 +1,81 @@
+"""A search strengthens thin cells, shares its time among its systems, and confirms a fix only under the same circumstances."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from rashomon.cli.output.real_coverage import describe_ballast
+from rashomon.harness.history.circumstances import MIB, Circumstances
+from rashomon.harness.report.fault_kinds import planned_kinds
+from rashomon.harness.run_result import Damage, RunGuarantees
+from tests.harness.explore.test_real_rechecks import earlier_loss, lost_under, repeat, with_tests
+from tests.harness.explore.test_real_search import OPENING, VALID, describe, has_strace, play, search_of  # noqa: F401
+from tests.harness.runs.test_circumstances import held
+from tests.support.staged_runs import WRITES
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize(("writes", "expected"), [(1, ["power losses after more operations"]), (50, [])])
+def test_a_thin_cell_gets_one_longer_run_after_the_opening(tmp_path, writes, expected):
+    def system(case):
+        loses_power = "power loss" in planned_kinds(case)
+        return replace(VALID, guarantees=held("power loss", lasting_writes=writes)) if loses_power else VALID
+
+    played = play(search_of(describe(tmp_path)), system, OPENING + 10)
+    added = [trial for trial, _ in played if trial.words.endswith("after more operations")]
+    assert [trial.words for trial in added] == expected
+    assert all(trial.choice.loses_power and not trial.choice.skips_idle_time for trial in added)
+
+
+def test_a_slow_system_gets_as_much_time_as_a_fast_one(tmp_path):
+    search = search_of(describe(tmp_path), systems=[{"mine.yaml": {"size": size}} for size in (1, 2)])
+    while len(search.state.runs) < 120:
+        trial = search.next_trial()
+        search.record(trial, replace(VALID, seconds=[30, 10][trial.subject]))
+        slow, fast = (search.state.seconds_by_subject.get(subject, 0) for subject in (0, 1))
+        assert abs(slow - fast) <= 30
+    assert search.state.draws_by_subject[1] > search.state.draws_by_subject[0]
+
+
+def test_a_search_names_the_ballast_before_it_has_tested_the_values(tmp_path):
+    search = search_of(describe(tmp_path))
+    (sentence,) = describe_ballast(search.plans[0], search.state, 0)
+    assert sentence.startswith("Not tried yet")
+
+
+def test_a_finding_needs_only_what_all_its_runs_have_met(tmp_path):
+    events = iter([["hole in a file", "write"], ["hole in a file", "torn append"]])
+
+    def system(case):
+        met = Circumstances(faults=1, events=next(events))
+        damage = Damage(guarantee=WRITES, anomaly="lost write", faults=["crash"], met=met)
+        return replace(VALID, verdict="violation", anomalies=["lost write"], guarantees=RunGuarantees(damage=[damage]))
+
+    search = search_of(describe(tmp_path))
+    play(search, system, 2)
+    assert [finding.met.events for finding in search.state.findings] == [["hole in a file"]]
+
+
+HOLE = Circumstances(events=["hole in a file"], written_bytes=20 * MIB)
+
+
+@pytest.mark.parametrize(
+    ("needed", "met", "lacking"),
+    [
+        (HOLE, replace(HOLE, written_bytes=15 * MIB), ""),
+        (HOLE, replace(HOLE, events=["torn append"]), "no hole in a file"),
+        (HOLE, replace(HOLE, written_bytes=2048), "only 2 KiB of data instead of 20.0 MiB"),
+        (None, Circumstances(), ""),
+    ],
+)
+def test_a_repeat_is_conclusive_only_under_the_circumstances_of_its_finding(needed, met, lacking):
+    earlier = earlier_loss(lost_under("network"))
+    earlier.finding.met = needed
+    outcome = with_tests({"network": "held"})
+    outcome.guarantees.met["network"] = met
+    repeat(earlier, outcome)
+    reasons = [f"the faults met {lacking}, unlike those of the finding"] if lacking else []
+    assert (earlier.valid, list(earlier.inconclusive_by_reason)) == (0 if lacking else 1, reasons)
