@@ -100,3 +100,28 @@ def test_a_crash_loses_elements_only_without_a_file(tmp_path, name):
     assert any(test["elements"] for test in tests if test["guarantee"] == "elements arrive once")
     code, output = run("memory")
     assert (code, "lost element" in output) == (1, True), output
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("when_full", "exit_code"), [("waits", 0), ("sticks", 1)])
+def test_a_full_queue_is_a_finding_only_if_it_still_refuses_after_the_drain(tmp_path, when_full, exit_code):
+    require_networks()
+    trial = Trial(tmp_path)
+    trial.place = tmp_path
+    (tmp_path / "examples.txt").write_text(LINES.replace("{key}", "jobs"))
+    script = f"exec {shlex.join([sys.executable, small_broker.__file__])} $ME"
+    code, output = trial.run("init", "--name", "broker", "--run", script, "--examples", "examples.txt")
+    assert code == 0, output
+    with (tmp_path / "broker.yaml").open("a") as description:
+        description.write(f"options: {{capacity: 150, when_full: {when_full}}}\n")
+    campaign = {
+        "systems": "broker.yaml",
+        "replicas": 1,
+        "duration_seconds": 4,
+        "recovery_seconds": 3,
+        "workloads": {"queue": {"dequeue": 0}},
+        "clients": {"rate_per_second": 100},
+    }
+    (tmp_path / "full.yaml").write_text(yaml.safe_dump(campaign))
+    code, output = trial.run("run", "full.yaml", "--results", str(trial.results))
+    assert (code, "no progress" in output.lower()) == (exit_code, when_full == "sticks"), output

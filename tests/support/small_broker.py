@@ -1,7 +1,8 @@
 """A message broker over HTTP: `small_broker.py NAME`. n1 has the queues, and the other replicas decline every request.
 
 It delivers every seventh message twice. `$storage` is `file` or `memory`. The verbs `peek` and `all` are no dequeues,
-and the message of a `receive` returns after two seconds.
+and the message of a `receive` returns after two seconds. With `$capacity`, a full queue declines messages, and with
+`$when_full` set to `sticks`, it does so forever.
 """
 
 from __future__ import annotations
@@ -23,6 +24,12 @@ class Broker(ThreadingHTTPServer):
         self.file = file
         self.queues = json.loads(file.read_text()) if file and file.exists() else {}
         self.lock = threading.Lock()
+        self.is_full = False
+
+    def has_room(self, name):
+        is_stuck = self.is_full and os.environ.get("when_full") == "sticks"  # noqa: SIM112
+        self.is_full = is_stuck or len(self.queues.get(name, ())) >= float(os.environ.get("capacity", "inf"))  # noqa: SIM112
+        return not self.is_full
 
     def perform(self, verb, name, body):
         queue = self.queues.setdefault(name, [])
@@ -49,6 +56,7 @@ class Handler(BaseHTTPRequestHandler):
         verb, _, name = self.path[1:].partition("/")
         is_served = self.server.is_leader and verb in ("put", "get", "peek", "all", "receive")
         with self.server.lock:
+            is_served = is_served and (verb != "put" or self.server.has_room(name))
             response = self.server.perform(verb, name, body) if is_served else {"error": "not here"}
         data = json.dumps(response).encode()
         self.send_response(200 if is_served else 503)

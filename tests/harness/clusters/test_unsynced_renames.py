@@ -10,14 +10,10 @@ from rashomon.harness.clusters.tracing.activity import FileActivity
 from rashomon.harness.clusters.tracing.calls import LoggedCall
 
 
-def quoted(path):
-    return "".join(f"\\x{byte:02x}" for byte in path.encode())
-
-
-WRITE = ("write", f'3<{quoted("/d/new")}>, "\\x61", 1')
-RENAME = ("rename", f'"{quoted("/d/new")}", "{quoted("/d/data")}"')
-SYNC_DIRECTORY = ("fsync", f"4<{quoted('/d')}>")
-SYNC_PARENT = ("fsync", f"4<{quoted('/')}>")
+WRITE = ("write", '3</d/new>, "a", 1')
+RENAME = ("rename", '"/d/new", "/d/data"')
+SYNC_DIRECTORY = ("fsync", "4</d>")
+SYNC_PARENT = ("fsync", "4</>")
 
 
 @pytest.mark.parametrize(
