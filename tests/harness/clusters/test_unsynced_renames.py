@@ -9,7 +9,6 @@ from rashomon.harness.clusters.disks.survey import ReplicaSurvey, SurveyedFile
 from rashomon.harness.clusters.tracing.activity import FileActivity
 from rashomon.harness.clusters.tracing.calls import LoggedCall
 
-
 WRITE = ("write", '3</d/new>, "a", 1')
 RENAME = ("rename", '"/d/new", "/d/data"')
 SYNC_DIRECTORY = ("fsync", "4</d>")
