@@ -154,6 +154,8 @@ class TableBuilder:
     """The runs with `held` that have not recorded their circumstances."""
     _met_by_cell: dict[tuple[str, str], Circumstances] = field(default_factory=dict)
     _met_by_kind: dict[str, Circumstances] = field(default_factory=dict)
+    _unrecorded_kinds: set[str] = field(default_factory=set)
+    """The kinds of fault in runs of earlier versions. It is unknown what these faults have met."""
     _doubts: set[str] = field(default_factory=set)
     _doubted_run_by_cell: dict[tuple[str, str], str] = field(default_factory=dict)
     _leader_hits: LeaderHits = field(default_factory=LeaderHits)
@@ -177,6 +179,8 @@ class TableBuilder:
         for kind, met in guarantees.met.items():
             self._met_by_kind[kind] = _add(self._met_by_kind.get(kind), met)
         tests: list[GuaranteeTest | MissedTest] = [*guarantees.tests, *guarantees.missed]
+        if not (guarantees.met or any(test.met for test in guarantees.tests)):
+            self._unrecorded_kinds.update(test.faults for test in tests)
         for test in tests:
             cell = (test.guarantee, test.faults)
             self.columns.add(test.faults)
@@ -224,8 +228,8 @@ class TableBuilder:
             GuaranteeRow(guarantee, tuple(self._cell(guarantee, kind, sightings) for kind in columns))
             for guarantee in sorted(self._guarantees - minor, key=lambda name: (severity_rank(name), name))
         ]
-        unrecorded = {kind for _, kind in self._earlier_runs_by_cell}
-        never_met = describe_never_met({kind: met for kind, met in self._met_by_kind.items() if kind not in unrecorded})
+        recorded = {kind: met for kind, met in self._met_by_kind.items() if kind not in self._unrecorded_kinds}
+        never_met = describe_never_met(recorded)
         return ConsistencyTable(self.system, tuple(rows), tuple(never_met)) if rows and columns else None
 
     def _smallest_sightings(self) -> Iterable[_Sighting]:

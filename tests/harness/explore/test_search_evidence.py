@@ -74,8 +74,19 @@ HOLE = Circumstances(events=["hole in a file"], written_bytes=20 * MIB)
 def test_a_repeat_is_conclusive_only_under_the_circumstances_of_its_finding(needed, met, lacking):
     earlier = earlier_loss(lost_under("network"))
     earlier.finding.met = needed
+    earlier.finding.reduction.without_partial_writes = "absent"
     outcome = with_tests({"network": "held"})
     outcome.guarantees.met["network"] = met
     repeat(earlier, outcome)
     reasons = [f"the faults met {lacking}, unlike those of the finding"] if lacking else []
     assert (earlier.valid, list(earlier.inconclusive_by_reason)) == (0 if lacking else 1, reasons)
+
+
+@pytest.mark.parametrize(("events", "conclusive"), [(["partly written file", "tail of zeros in a file"], 1), ([], 0)])
+def test_any_partly_written_file_suffices_until_a_control_has_shown_that_the_state_matters(events, conclusive):
+    earlier = earlier_loss(lost_under("network"))
+    earlier.finding.met = Circumstances(events=["hole in a file", "partly written file"])
+    outcome = with_tests({"network": "held"})
+    outcome.guarantees.met["network"] = Circumstances(events=events)
+    repeat(earlier, outcome)
+    assert earlier.valid == conclusive

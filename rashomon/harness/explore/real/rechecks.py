@@ -20,7 +20,7 @@ from rashomon.harness.crash_points import ANY, files_of_point
 from rashomon.harness.explore.real.point_runs import with_more_points
 from rashomon.harness.explore.real.state import EarlierFinding, Purpose, RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.history.circumstances import Circumstances
+from rashomon.harness.history.circumstances import EVENT_BY_FILE_STATE, Circumstances
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.report.fault_kinds import NO_FAULT
 from rashomon.harness.report.held_rules import RULE_BY_NAME, explain_shortfall
@@ -112,6 +112,17 @@ def _own_kinds(finding: RealFinding) -> list[str]:
     return planned if planned and not needs_no_fault else [NO_FAULT]
 
 
+def _needed_circumstances(finding: RealFinding) -> Circumstances:
+    """Return what a repeat must meet. Any partly written file suffices, unless the finding was absent without such files.
+
+    A store that does not sync leaves holes by chance, and can no longer leave them once it has been fixed.
+    """
+    met = finding.met or Circumstances()
+    if finding.reduction.without_partial_writes == "absent":
+        return met
+    return replace(met, events=[event for event in met.events if event not in EVENT_BY_FILE_STATE.values()])
+
+
 def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
     """Return why a repeat has not shown that the finding's guarantee holds under its faults, or an empty string.
 
@@ -131,7 +142,7 @@ def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
     untested = [kind for kind in kinds if kind not in outcome.guarantees.passed_kinds(guarantee)]
     if not untested:
         met = Circumstances.total(list(outcome.guarantees.met.values()), of_one_run=True)
-        lacking = met.lacks(finding.met) if finding.met and kinds != [NO_FAULT] else []
+        lacking = [] if kinds == [NO_FAULT] else met.lacks(_needed_circumstances(finding))
         return f"the faults met {join_names(lacking)}, unlike those of the finding" if lacking else ""
     shortfall = explain_shortfall(outcome.guarantees, guarantee, untested[0])
     return f'"{guarantee}" was not shown to hold under {join_names(untested)}. {shortfall}'.rstrip(". ")
