@@ -13,7 +13,7 @@ from typing import Any, Literal
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.run.error_counts import ErrorCount
-from rashomon.harness.history.circumstances import Circumstances
+from rashomon.harness.history.circumstances import FaultCircumstances
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.message_counts import MessageCounts
 from rashomon.harness.history.operations import OperationCounts
@@ -119,7 +119,7 @@ class Damage:
     """The index of the first of these findings in `RunResult.findings`."""
     is_confirmed: bool = True
     """False if data was missing when the run stopped waiting for it, before `recovery_seconds` had passed."""
-    met: Circumstances | None = field(default=None, compare=False)
+    met: FaultCircumstances | None = field(default=None, compare=False)
     """What the faults behind the first finding have met. None without such faults, and in earlier versions."""
 
 
@@ -143,7 +143,7 @@ class GuaranteeTest:
     """With `unknown`, the name of the first rule for `held` that the run does not meet, such as `no later restart`."""
     detail: str = ""
     """With `held`, what the result rests on. Otherwise, the facts behind `reason`, if any. Version 0.4.0 stored none."""
-    met: Circumstances | None = None
+    met: FaultCircumstances | None = None
     """With `held`, what the faults that meet all rules have met. Earlier versions did not store it."""
 
 
@@ -182,7 +182,7 @@ class RunGuarantees:
     """What faults have to hit: `leader`, or each replica that may be the leader. Empty if nothing is required."""
     hits: dict[str, list[str]] = field(default_factory=dict)
     """For each kind of fault, which of `leaders` it has cut off, paused or killed."""
-    met: dict[str, Circumstances] = field(default_factory=dict)
+    met: dict[str, FaultCircumstances] = field(default_factory=dict)
     """For each kind of fault, what those with a measured effect have met. Earlier versions did not store it."""
 
     def passed_kinds(self, guarantee: str) -> set[str]:

@@ -1,7 +1,7 @@
 """What faults have actually met, as opposed to what was planned for them.
 
-A run measures `Circumstances` for each fault (`runs/exposure.py`). The rules for `held`, the evidence of a cell, the list of
-what never occurred, and the confirmation of a fix all read this one structure.
+A run measures `FaultCircumstances` for each fault (`runs/exposure.py`). The rules for `held`, the evidence of a cell, the
+list of what never occurred, and the confirmation of a fix all read this one structure.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _MAX_FILES = 8
 
 
 @dataclass(frozen=True, kw_only=True)
-class Circumstances:
+class FaultCircumstances:
     """What one or several faults have met. Changes count if they were acknowledged before the fault ended."""
 
     faults: int = 0
@@ -45,7 +45,7 @@ class Circumstances:
     """Those of them whose rename was not synced, and was not undone."""
 
     @classmethod
-    def total(cls, parts: Sequence[Circumstances], *, of_one_run: bool) -> Circumstances:
+    def total(cls, parts: Sequence[FaultCircumstances], *, of_one_run: bool) -> FaultCircumstances:
         """Add up several faults. Those of one run have met the same changes, which count once."""
 
         def add(counts: Iterable[int]) -> int:
@@ -64,12 +64,12 @@ class Circumstances:
         )
 
     @classmethod
-    def common(cls, parts: Sequence[Circumstances]) -> Circumstances:
+    def common(cls, parts: Sequence[FaultCircumstances]) -> FaultCircumstances:
         """Return the events and the amount of data that each of several runs has had."""
         events = [event for event in parts[0].events if all(event in part.events for part in parts)]
         return cls(events=events, written_bytes=min(part.written_bytes or 0 for part in parts))
 
-    def lacks(self, needed: Circumstances) -> list[str]:
+    def lacks(self, needed: FaultCircumstances) -> list[str]:
         """Return phrases such as `no torn append` for the events and the amount of data that these faults have not met."""
         phrases = [f"no {event}" for event in needed.events if event not in self.events]
         needed_bytes = needed.written_bytes or 0

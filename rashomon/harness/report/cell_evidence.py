@@ -1,11 +1,11 @@
-"""Puts `Circumstances` into words: the evidence of a `held`, why that is thin, and what no fault has met."""
+"""Puts `FaultCircumstances` into words: the evidence of a `held`, why that is thin, and what no fault has met."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
 from rashomon.harness.checkers.guarantees import DELETES_KEPT, REPLICAS_RECOVER, WRITES_KEPT
-from rashomon.harness.history.circumstances import EVENT_BY_FILE_STATE, MIB, Circumstances, format_size
+from rashomon.harness.history.circumstances import EVENT_BY_FILE_STATE, MIB, FaultCircumstances, format_size
 from rashomon.harness.report.fault_kinds import CRASH, NO_FAULT, PAUSE, POWER_LOSS, RESTART
 from rashomon.harness.text import counted, join_names, list_first
 
@@ -20,11 +20,11 @@ def faults_in_plural(kind: str) -> str:
     return _PLURAL_BY_KIND.get(kind, f"{kind} faults")
 
 
-def _count_faults(kind: str, met: Circumstances) -> str:
+def _count_faults(kind: str, met: FaultCircumstances) -> str:
     return counted(met.faults, kind if kind in _PLURAL_BY_KIND else f"{kind} fault", faults_in_plural(kind))
 
 
-def _count_changes(guarantee: str, met: Circumstances) -> str:
+def _count_changes(guarantee: str, met: FaultCircumstances) -> str:
     if guarantee == WRITES_KEPT:
         return f"{counted(met.lasting_writes, 'write')} read back"
     if guarantee == DELETES_KEPT:
@@ -32,7 +32,7 @@ def _count_changes(guarantee: str, met: Circumstances) -> str:
     return counted(met.writes, "write")
 
 
-def describe_evidence(guarantee: str, kind: str, met: Circumstances, runs: int = 1) -> str:
+def describe_evidence(guarantee: str, kind: str, met: FaultCircumstances, runs: int = 1) -> str:
     """Return what `held` rests on, such as `3 crashes in 2 runs, 310 writes read back, up to 12 KiB written`."""
     in_runs = f" in {runs:,} runs" if runs > 1 else ""
     changes = _count_changes(guarantee, met)
@@ -48,30 +48,30 @@ def describe_evidence(guarantee: str, kind: str, met: Circumstances, runs: int =
     return ", ".join(parts)
 
 
-def _has_few_changes(guarantee: str, met: Circumstances) -> bool:
+def _has_few_changes(guarantee: str, met: FaultCircumstances) -> bool:
     if guarantee == DELETES_KEPT:
         return met.lasting_deletes < _MIN_DELETES
     return (met.lasting_writes if guarantee == WRITES_KEPT else met.writes) < _MIN_WRITES
 
 
-def _blind_spots(guarantee: str, kind: str, met: Circumstances) -> list[str]:
+def _blind_spots(guarantee: str, kind: str, met: FaultCircumstances) -> list[str]:
     if guarantee != WRITES_KEPT or kind not in _RESTARTING_KINDS:
         return []
     return [*(["no dequeue"] if met.lacks_dequeue else []), *([met.describe_renames()] if met.renamed_files else [])]
 
 
-def why_thin(guarantee: str, kind: str, met: Circumstances) -> str:
+def why_thin(guarantee: str, kind: str, met: FaultCircumstances) -> str:
     """Return why the evidence of a `held` is thin, such as `only 2 writes read back`, or an empty string."""
     few = [f"only {_count_changes(guarantee, met)}"] if _has_few_changes(guarantee, met) else []
     return ", ".join([*few, *_blind_spots(guarantee, kind, met)])
 
 
-def needs_more_work(guarantee: str, kind: str, met: Circumstances) -> bool:
+def needs_more_work(guarantee: str, kind: str, met: FaultCircumstances) -> bool:
     """Return whether the evidence is thin for a reason that more operations before the fault can remove."""
     return _has_few_changes(guarantee, met) or (met.lacks_dequeue and bool(_blind_spots(guarantee, kind, met)))
 
 
-def describe_never_met(met_by_kind: Mapping[str, Circumstances]) -> Iterator[str]:
+def describe_never_met(met_by_kind: Mapping[str, FaultCircumstances]) -> Iterator[str]:
     """Yield a sentence for each circumstance that none of a system's faults of some kind has met."""
     restarts = {kind: met_by_kind[kind] for kind in _RESTARTING_KINDS if kind in met_by_kind}
     sizes = {kind: met.written_bytes for kind, met in restarts.items() if met.written_bytes is not None}

@@ -24,7 +24,7 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
     severity_rank,
 )
-from rashomon.harness.history.circumstances import Circumstances
+from rashomon.harness.history.circumstances import FaultCircumstances
 from rashomon.harness.report.cell_evidence import describe_evidence, describe_never_met, why_thin
 from rashomon.harness.report.explanation.path_cause import FAILED_START
 from rashomon.harness.report.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, in_order
@@ -62,7 +62,7 @@ class Cell:
     """With `unknown` and `not tested`, why the cell has that state, and what to change."""
     rests_on: str = field(default="", kw_only=True)
     """With `held`, the runs and the evidence."""
-    met: Circumstances | None = field(default=None, kw_only=True)
+    met: FaultCircumstances | None = field(default=None, kw_only=True)
     """With `held`, what the faults of all those runs have met, if the runs have recorded it."""
     thin: str = field(default="", kw_only=True)
     """With `held`, why the evidence is thin, if it is."""
@@ -152,8 +152,8 @@ class TableBuilder:
     _held_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
     _earlier_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
     """The runs with `held` that have not recorded their circumstances."""
-    _met_by_cell: dict[tuple[str, str], Circumstances] = field(default_factory=dict)
-    _met_by_kind: dict[str, Circumstances] = field(default_factory=dict)
+    _met_by_cell: dict[tuple[str, str], FaultCircumstances] = field(default_factory=dict)
+    _met_by_kind: dict[str, FaultCircumstances] = field(default_factory=dict)
     _unrecorded_kinds: set[str] = field(default_factory=set)
     """The kinds of fault in runs of earlier versions. It is unknown what these faults have met."""
     _doubts: set[str] = field(default_factory=set)
@@ -193,7 +193,7 @@ class TableBuilder:
             if not damage.is_confirmed:
                 self.add_finding(_MISSING, damage, run)
 
-    def _add_evidence(self, cell: tuple[str, str], met: Circumstances | None) -> None:
+    def _add_evidence(self, cell: tuple[str, str], met: FaultCircumstances | None) -> None:
         if met is None:
             self._earlier_runs_by_cell[cell] += 1
         else:
@@ -301,8 +301,8 @@ class TableBuilder:
         return Cell(kind, "held", (CellEntry("held", run),), rests_on=evidence + more, met=met, thin=thin)
 
 
-def _add(known: Circumstances | None, met: Circumstances) -> Circumstances:
-    return met if known is None else Circumstances.total([known, met], of_one_run=False)
+def _add(known: FaultCircumstances | None, met: FaultCircumstances) -> FaultCircumstances:
+    return met if known is None else FaultCircumstances.total([known, met], of_one_run=False)
 
 
 def _open_cell(kind: str, state: CellState, reason: str, run: str = "") -> Cell:

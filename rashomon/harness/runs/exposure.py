@@ -1,6 +1,6 @@
 """Decides whether a fault has exposed a guarantee, so that the run could have seen a violation under that fault.
 
-It measures the `Circumstances` of each fault, and evaluates the rules of `rashomon.harness.report.held_rules`
+It measures the `FaultCircumstances` of each fault, and evaluates the rules of `rashomon.harness.report.held_rules`
 that depend on the faults and on the timing of the operations.
 """
 
@@ -16,7 +16,7 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.faults.targets import LEADER
 from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.circumstances import CLEAN_EXIT, EVENT_BY_FILE_STATE, PARTIAL_FILE, Circumstances
+from rashomon.harness.history.circumstances import CLEAN_EXIT, EVENT_BY_FILE_STATE, PARTIAL_FILE, FaultCircumstances
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report import held_rules as rules
 from rashomon.harness.report.fault_kinds import CRASH, MEMBERSHIP, POWER_LOSS, RESTART, kind_of_injection
@@ -70,7 +70,7 @@ class Exposure:
         self._lasting_deletes = _ChangeTimes(activity.lasting_deletes)
         self._lasting_overwrites = _ChangeTimes(activity.lasting_overwrites)
         self._dequeues = _ChangeTimes(activity.dequeues)
-        self._met_by_number: dict[int | None, Circumstances] = {}
+        self._met_by_number: dict[int | None, FaultCircumstances] = {}
 
     def unmet_rules(self, fault: RecordedInjection | None) -> dict[HeldRule, str]:
         """Return the rules that a fault does not meet, each with its facts. The caller selects those that apply to a cell."""
@@ -123,23 +123,23 @@ class Exposure:
             hits_by_kind.setdefault(kind_of_injection(fault), set()).update(hit.intersection(self.leaders))
         return {kind: sorted(hit) for kind, hit in hits_by_kind.items() if hit}
 
-    def circumstances(self, faults: Iterable[RecordedInjection | None]) -> Circumstances:
+    def circumstances(self, faults: Iterable[RecordedInjection | None]) -> FaultCircumstances:
         """Return what some of the run's faults have met."""
-        return Circumstances.total(list(map(self._met_by, faults)), of_one_run=True)
+        return FaultCircumstances.total(list(map(self._met_by, faults)), of_one_run=True)
 
-    def _met_by(self, fault: RecordedInjection | None) -> Circumstances:
+    def _met_by(self, fault: RecordedInjection | None) -> FaultCircumstances:
         number = None if fault is None else fault.number
         if number not in self._met_by_number:
             self._met_by_number[number] = self._measure(fault)
         return self._met_by_number[number]
 
-    def _measure(self, fault: RecordedInjection | None) -> Circumstances:
+    def _measure(self, fault: RecordedInjection | None) -> FaultCircumstances:
         end = self._end(fault)
         outage_end = None if fault is None else self._end_of_total_outage(fault)
         exposed_until = end if outage_end is None else outage_end
         writes = self._writes.before(end)
         remaining = self._writes.before(exposed_until) - self._dequeues.before(end if fault is None else fault.began)
-        met = Circumstances(
+        met = FaultCircumstances(
             writes=writes,
             lasting_writes=max(0, min(self._lasting_writes.before(exposed_until), remaining)),
             lasting_deletes=self._lasting_deletes.before(exposed_until),

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rashomon.cli.output.real_coverage import describe_ballast
-from rashomon.harness.history.circumstances import MIB, Circumstances
+from rashomon.harness.history.circumstances import MIB, FaultCircumstances
 from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.harness.run_result import Damage, RunGuarantees
 from tests.harness.explore.test_real_rechecks import earlier_loss, lost_under, repeat, with_tests
@@ -50,7 +50,7 @@ def test_a_finding_needs_only_what_all_its_runs_have_met(tmp_path):
     events = iter([["hole in a file", "write"], ["hole in a file", "torn append"]])
 
     def system(case):
-        met = Circumstances(faults=1, events=next(events))
+        met = FaultCircumstances(faults=1, events=next(events))
         damage = Damage(guarantee=WRITES, anomaly="lost write", faults=["crash"], met=met)
         return replace(VALID, verdict="violation", anomalies=["lost write"], guarantees=RunGuarantees(damage=[damage]))
 
@@ -59,7 +59,7 @@ def test_a_finding_needs_only_what_all_its_runs_have_met(tmp_path):
     assert [finding.met.events for finding in search.state.findings] == [["hole in a file"]]
 
 
-HOLE = Circumstances(events=["hole in a file"], written_bytes=20 * MIB)
+HOLE = FaultCircumstances(events=["hole in a file"], written_bytes=20 * MIB)
 
 
 @pytest.mark.parametrize(
@@ -68,7 +68,7 @@ HOLE = Circumstances(events=["hole in a file"], written_bytes=20 * MIB)
         (HOLE, replace(HOLE, written_bytes=15 * MIB), ""),
         (HOLE, replace(HOLE, events=["torn append"]), "no hole in a file"),
         (HOLE, replace(HOLE, written_bytes=2048), "only 2 KiB of data instead of 20.0 MiB"),
-        (None, Circumstances(), ""),
+        (None, FaultCircumstances(), ""),
     ],
 )
 def test_a_repeat_is_conclusive_only_under_the_circumstances_of_its_finding(needed, met, lacking):
@@ -85,8 +85,8 @@ def test_a_repeat_is_conclusive_only_under_the_circumstances_of_its_finding(need
 @pytest.mark.parametrize(("events", "conclusive"), [(["partly written file", "tail of zeros in a file"], 1), ([], 0)])
 def test_any_partly_written_file_suffices_until_a_control_has_shown_that_the_state_matters(events, conclusive):
     earlier = earlier_loss(lost_under("network"))
-    earlier.finding.met = Circumstances(events=["hole in a file", "partly written file"])
+    earlier.finding.met = FaultCircumstances(events=["hole in a file", "partly written file"])
     outcome = with_tests({"network": "held"})
-    outcome.guarantees.met["network"] = Circumstances(events=events)
+    outcome.guarantees.met["network"] = FaultCircumstances(events=events)
     repeat(earlier, outcome)
     assert earlier.valid == conclusive

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.history.circumstances import MIB, Circumstances
+from rashomon.harness.history.circumstances import MIB, FaultCircumstances
 from rashomon.harness.report.consistency import tables_of_runs
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from tests.harness.runs.test_held_rules import finished, outage
@@ -23,7 +23,7 @@ def cell_of(table, kind, guarantee=WRITES):
 
 
 def held(kind="crash", **fields):
-    met = Circumstances(**{"faults": 1, "writes": 50, "lasting_writes": 50, **fields})
+    met = FaultCircumstances(**{"faults": 1, "writes": 50, "lasting_writes": 50, **fields})
     test = GuaranteeTest(guarantee=WRITES, faults=kind, outcome="held", detail="evidence", met=met)
     return RunGuarantees(names=[WRITES], tests=[test], met={kind: met})
 

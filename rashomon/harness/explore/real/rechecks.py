@@ -4,7 +4,7 @@ Real runs are not deterministic, so one passing run says little. A finding count
 conclusive repeats (`EarlierFinding.needed`), and even then nothing proves that the bug is gone.
 
 A repeat is conclusive if it has reached the finding's condition, and the finding's guarantee has held there. The condition
-consists of the finding's own kinds of fault, of the `Circumstances` that all its runs had, and of its crash points. A fix
+consists of the finding's own kinds of fault, of the `FaultCircumstances` that all its runs had, and of its crash points. A fix
 often changes the calls around a crash point, so
 new points on the same files can replace a point that no longer occurs. A point that the earlier search knew cannot: the
 store may merely have stopped reaching the code with the bug.
@@ -20,7 +20,7 @@ from rashomon.harness.crash_points import ANY, files_of_point
 from rashomon.harness.explore.real.point_runs import with_more_points
 from rashomon.harness.explore.real.state import EarlierFinding, Purpose, RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.history.circumstances import EVENT_BY_FILE_STATE, Circumstances
+from rashomon.harness.history.circumstances import EVENT_BY_FILE_STATE, FaultCircumstances
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.report.fault_kinds import NO_FAULT
 from rashomon.harness.report.held_rules import RULE_BY_NAME, explain_shortfall
@@ -112,12 +112,12 @@ def _own_kinds(finding: RealFinding) -> list[str]:
     return planned if planned and not needs_no_fault else [NO_FAULT]
 
 
-def _needed_circumstances(finding: RealFinding) -> Circumstances:
+def _needed_circumstances(finding: RealFinding) -> FaultCircumstances:
     """Return what a repeat must meet. Any partly written file suffices, unless the finding was absent without such files.
 
     A store that does not sync leaves holes by chance, and can no longer leave them once it has been fixed.
     """
-    met = finding.met or Circumstances()
+    met = finding.met or FaultCircumstances()
     if finding.reduction.without_partial_writes == "absent":
         return met
     return replace(met, events=[event for event in met.events if event not in EVENT_BY_FILE_STATE.values()])
@@ -141,7 +141,7 @@ def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
             return f"a new habit of the client could have hidden the finding. {rule.explain()}".rstrip(".")
     untested = [kind for kind in kinds if kind not in outcome.guarantees.passed_kinds(guarantee)]
     if not untested:
-        met = Circumstances.total(list(outcome.guarantees.met.values()), of_one_run=True)
+        met = FaultCircumstances.total(list(outcome.guarantees.met.values()), of_one_run=True)
         lacking = [] if kinds == [NO_FAULT] else met.lacks(_needed_circumstances(finding))
         return f"the faults met {join_names(lacking)}, unlike those of the finding" if lacking else ""
     shortfall = explain_shortfall(outcome.guarantees, guarantee, untested[0])

@@ -17,7 +17,7 @@ from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.sightings import DamageSighting
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.ballast import BallastRecord
-from rashomon.harness.history.circumstances import Circumstances
+from rashomon.harness.history.circumstances import FaultCircumstances
 from rashomon.harness.history.flow_trials import PairProgress
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
@@ -241,7 +241,7 @@ class RealFinding(BaseModel):
     """The other anomalies of the runs that showed the finding."""
     sightings: list[Damage] = []
     """The distinct damage with which runs have shown the finding. Empty for a flow."""
-    met: Circumstances | None = None
+    met: FaultCircumstances | None = None
     """What the faults have met in every run that showed the finding. None if one of these runs has not recorded it."""
     anchor: int | None = Field(default=None, ge=0)
     """The index in `SearchState.sightings` that ties the finding to its group. None for a flow, and in earlier versions."""
