@@ -32,7 +32,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Literal, Self, final
+from typing import Any, Literal, Protocol, Self, final, runtime_checkable
 
 from rashomon.faults.cluster import (
     CLIENT,
@@ -66,12 +66,18 @@ from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.files import MIN_FREE_BYTES
 from rashomon.harness.systems.client import Client, Connections
 from rashomon.harness.systems.death import Death
-from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import Place, System
 
 _log = logging.getLogger(__name__)
 
 _MAX_START_ATTEMPTS = 3
+
+
+@runtime_checkable
+class _NamesRequestsByRun(Protocol):
+    """A system whose request IDs contain the name of the run."""
+
+    run_name: str
 
 
 @final
@@ -242,7 +248,7 @@ class RealCluster:
         responds and, if the system has a leader, one replica is the leader. Raises `ClusterError` on a timeout.
         """
         if self._replicas.has_run and self.is_kept:
-            if isinstance(self.system, ExternalSystem):
+            if isinstance(self.system, _NamesRequestsByRun):
                 self.system.run_name = run
             return
         if self._replicas.has_run:
