@@ -10,6 +10,7 @@
     stack_trace.py     the lines of a log around the error of a crash
     availability.py    how long writes and reads failed, and their latency
     matrix.py          the consistency reports of all systems in one table
+    isolation.py       the levels that an SQL cluster has kept
     sentences.py       the opening paragraphs
     page.py            renders the HTML
     issue_text.py      the Markdown

@@ -13,6 +13,7 @@ import yaml
 
 from rashomon.analysis.availability import ServiceTimes, measure_availability
 from rashomon.analysis.findings import AnalyzedFinding, analyze_findings
+from rashomon.analysis.isolation import LevelTable, table_of_levels
 from rashomon.analysis.matrix import Matrix
 from rashomon.analysis.saved_runs import find_run, split_case
 from rashomon.analysis.secrets import Secrets
@@ -51,6 +52,7 @@ class SystemAnalysis:
     availability: ServiceTimes
     findings: list[AnalyzedFinding]
     patterns: list[TriedPattern]
+    levels: LevelTable | None = None
 
     @property
     def limits(self) -> Iterator[str]:
@@ -123,7 +125,9 @@ def _analyze(
             _complete(finding, setup, table, directory, secrets)
         availability = measure_availability(state, subject, directory, len(setups))
         tally = state.tally(subject, setup.name)
-        systems.append(SystemAnalysis(setup, runs, tally, table, availability, own, _tried_patterns(runs, state)))
+        patterns = _tried_patterns(runs, state)
+        levels = table_of_levels(runs, directory)
+        systems.append(SystemAnalysis(setup, runs, tally, table, availability, own, patterns, levels))
     path = next(filter(None, (find_run(directory, run.folder) for run in reversed(state.runs))), None)
     return Analysis(directory, state, systems, findings, secrets, has_setup, read_results(path, []) if path else None)
 

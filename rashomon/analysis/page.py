@@ -20,6 +20,7 @@ from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.sentences import circumstances, opening_paragraphs, title_of
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.history.values import visible
+from rashomon.harness.report.fault_kinds import NO_FAULT
 from rashomon.harness.report.render import environment, policy, style
 from rashomon.harness.text import capitalize, counted
 
@@ -89,6 +90,7 @@ def _environment() -> Environment:
         "counted": counted,
         "letter": lambda index: chr(ord("A") + index),
         "median_wait": _median_wait,
+        "no_fault": NO_FAULT,
         "position_of": position_of,
         "split_case": split_case,
     }

@@ -51,6 +51,10 @@ def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
     if (more := len(analysis.findings) - _MAX_FINDINGS) > 0:
         paragraphs.append(Paragraph(f"{counted(more, 'milder finding follows', 'milder findings follow')} below."))
     paragraphs += [Paragraph(" ".join(_describe_rest(system, name_of(system)))) for system in analysis.systems]
+    for system in analysis.systems:
+        if system.levels:
+            opening = f"The isolation levels of {name_of(system)}:" if name_of(system) else ""
+            paragraphs.append(Paragraph(" ".join([opening, *system.levels.sentences()]).strip()))
     differences = [
         f"whether {join_names(guarantees)} {circumstances(kinds)}"
         for kinds, guarantees in _by_kinds(analysis.matrix.differences).items()

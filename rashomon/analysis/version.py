@@ -32,7 +32,7 @@ _ASSIGNMENT = re.compile(r"\w+=")
 _PREFIXES = ("exec", "env", "nohup")
 _LAUNCHER = re.compile(
     r"(python|pypy|ruby|perl|php|lua|luajit)[\d.]*|(ba|da|z)?sh|java|node|deno|bun|npm|npx|yarn|go|cargo|dotnet|erl|elixir|mix|"
-    r"uv|uvicorn|gunicorn|flask|make|mvn|gradle|docker|sudo|timeout|nice|stdbuf|cd|sleep|\$\{?PYTHON\}?"
+    r"uv|uvicorn|gunicorn|flask|make|mvn|gradle|docker|sudo|su|runuser|timeout|nice|stdbuf|cd|sleep|\$\{?PYTHON\}?"
 )
 """Matches the programs that start another program, and whose version is not that of the product."""
 

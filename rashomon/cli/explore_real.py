@@ -150,7 +150,7 @@ def explore_real(
         remarks.append(f"The search ended early, because {describe_failures(failures)}.")
     elif interrupt.is_set():
         remarks.append("The search was interrupted.")
-    page, markdown = write_analysis(
+    page, markdown, levels = write_analysis(
         search,
         directory,
         campaign,
@@ -158,6 +158,8 @@ def explore_real(
         [*outcome.describe_set_aside(), *remarks],
         [*untried_lines, *printer.notes],
     )
+    for sentence in levels:
+        print_plain(out, sentence)
     code = publish_exploration(summary, outcome, directory, first.campaign, fields, markdown)
     if outcome.verdict == "violation" and not _needs_real_time(search):
         from rashomon.cli.explore_servers import offer_virtual_time  # imports the simulation

@@ -25,16 +25,23 @@ from rashomon.cli.new_system.clients import BUILTIN_CLIENTS, BUILTIN_REQUESTS, N
 from rashomon.cli.new_system.examples import client_from_examples, suggest_examples
 from rashomon.cli.new_system.replicas import ComposeSetup, Ports, ReplicaSetup
 from rashomon.cli.new_system.restarts import RestartCheck, check_restarts
+from rashomon.cli.new_system.sql import URL_BY_CLIENT, check_url, client_from_url, is_sql_url
 from rashomon.cli.new_system.start_lines import setup_from_start_lines
 from rashomon.cli.new_system.templates import HEADING, as_yaml
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.compose.format import Project
 from rashomon.harness.systems.compose.roles import database_of
-from rashomon.harness.systems.start_lines.lines import likely_ports_of_replicas
+from rashomon.harness.systems.start_lines.lines import likely_ports_of_replicas, replica_lines
 from rashomon.harness.systems.start_lines.procfile import has_start_lines
 
-_CLIENTS = click.Choice(["http", "python", *BUILTIN_CLIENTS])
+
+class _ClientKind(click.Choice):  # type: ignore[type-arg]
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        return value if is_sql_url(value) else super().convert(value, param, ctx)
+
+
+_CLIENTS = _ClientKind(["http", "python", *BUILTIN_CLIENTS])
 _PORT = 8000
 
 
@@ -53,8 +60,9 @@ _PORT = 8000
               help="The client program that the examples call, such as ./kvctl or redis-cli. Default: HTTP requests, from the "
               "examples that call `curl`.")  # fmt: skip
 @click.option("--client", type=_CLIENTS,
-              help="How clients talk to the system: `http`, `python` (a class that you complete), or the client of a built-in "
-              "system. Default: http, unless an image in the Compose file is recognized.")  # fmt: skip
+              help="How clients talk to the system: the URL of a PostgreSQL or MySQL database, `http`, `python` (a class that "
+              "you complete), or the client of a built-in system. "
+              "Default: http, unless an image in the Compose file is recognized.")  # fmt: skip
 @click.option("--port", type=click.IntRange(1, 65535),
               help="The port that each replica listens on. Default: the port in FILE, that of a built-in "
               f"client, or {_PORT}.")  # fmt: skip
@@ -89,6 +97,8 @@ def init_command(
     rashomon init docker-compose.yml --name store --examples README.md
     # Do the same for replicas that start on ports of localhost.
     rashomon init Procfile --name store --examples README.md
+    # Test the transactions of a PostgreSQL or MySQL cluster.
+    rashomon init start.txt --name store --client postgresql://postgres@localhost:5433/postgres
     # Describe an application and its database.
     rashomon init docker-compose.yml
     # Search a recording of the application's use for races.
@@ -109,6 +119,8 @@ def init_command(
         raise BadInput("--examples learns the requests of a store: leave out --recording and --client")
     if program and not examples:
         raise BadInput("--command needs examples that call the program: add --examples README.md")
+    if client and is_sql_url(client):
+        check_url(client, is_running=bool(addresses))
     try:
         start = _read_file(compose_file, replicas) if compose_file else _prompt_for_setup(script, addresses)
         name = _prompt("Name of the system", name, start.system or Path.cwd().name)
@@ -123,6 +135,10 @@ def init_command(
         client = _prompt(question, client, start.client, _CLIENTS)
         if start.compose and client != "http":
             start = start._replace(compose=start.compose._replace(databases=[]))
+        if is_sql_url(client) or (start.lines and client in URL_BY_CLIENT):
+            _require_new(Path(), [f"{name}.yaml", f"break-{name}.yaml"])  # before a cluster is started
+            _write_system(name, start, client_from_url(URL_BY_CLIENT.get(client, client), start, port), is_tried=True)
+            return
         new_client = _prompt_for_client(name, client, port, start)
     except click.Abort as error:
         raise KeyboardInterrupt("before anything was written") from error
@@ -183,7 +199,7 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
     """Write the description, the client and the campaign, and print the next steps. If the description `is_tried`, its
     cluster has already been started.
     """
-    texts = {f"{name}.yaml": HEADING + as_yaml(start.keys | _version_key(start)) + client.keys}
+    texts = {f"{name}.yaml": HEADING + as_yaml(start.keys | _version_key(start, client)) + client.keys}
     if client.code:
         texts[f"{name}_client.py"] = client.code
     texts[f"break-{name}.yaml"] = f"systems: {name}.yaml\n{client.workloads}{start.campaign}"
@@ -211,10 +227,11 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
         click.echo(f"  rashomon run break-{name}.yaml     # inject faults, and check the history")
 
 
-def _version_key(start: ReplicaSetup) -> dict[str, str]:
+def _version_key(start: ReplicaSetup, client: NewClient) -> dict[str, str]:
     from rashomon.analysis.version import propose_version_command  # slow to import
 
-    script = next((line.run for line in start.lines if line.ports), start.keys.get("run", ""))
+    indexes = (index for replica, index in replica_lines(start.lines).items() if replica not in client.unserved)
+    script = next((start.lines[index].run for index in indexes), start.keys.get("run", ""))
     command = propose_version_command(script)
     return {"version": command} if command else {}
 

@@ -20,6 +20,7 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.faults.restarts import MAX_STOP_SECONDS
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.start_lines.host import LineProcesses
+from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.death import first_error_of, last_line
 from rashomon.harness.systems.description import Description
@@ -154,6 +155,7 @@ class _TrialCluster:
         self.write_error = ""
         self.progress = Progress()
         self._system = system
+        self._uses_transactions = system.description.sql is not None
         self._report = report
         self._numbers = count(_FIRST_VALUE)
         self._errors: dict[str, str] = {}
@@ -254,7 +256,7 @@ class _TrialCluster:
     def _probe(self) -> _Service:
         """Send a write to each replica with clients, and let each read one that has succeeded. A queue gets no reads."""
         replicas = self._with_clients
-        f = "write" if "write" in (self._system.methods or ["write"]) else "enqueue"
+        f = "write" if self._uses_transactions or "write" in (self._system.methods or ["write"]) else "enqueue"
         writes = [
             Operation(f=f, key=f"k{value % 100_000}.0", value=value) for value in islice(self._numbers, len(replicas))
         ]
@@ -276,5 +278,9 @@ class _TrialCluster:
         return _Service(responding, bool(written), readers, current if f == "write" else readers)
 
     def _send(self, replica: str, operation: Operation) -> Outcome:
+        if self._uses_transactions:
+            step = [operation["f"][0], operation["key"], operation["value"]]
+            operation = Operation(f=TRANSACTION, key="", value=[step])
         with closing(self.cluster.connect(_TIMEOUT_SECONDS)) as connections:
-            return connections.send(replica, operation, RequestId("restart trial", next(self._numbers)))
+            outcome = connections.send(replica, operation, RequestId("restart trial", next(self._numbers)))
+        return Outcome.ok(outcome.result[0][2]) if self._uses_transactions and outcome.type == "ok" else outcome

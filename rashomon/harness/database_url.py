@@ -131,14 +131,16 @@ def normalize(name: str, directory: Path) -> str:
     return str(url)
 
 
-def parse_url(name: str) -> DatabaseUrl:
+def parse_url(name: str, finds_secrets: bool = True) -> DatabaseUrl:
     """Parse a URL, or the URL in the environment variable `$NAME`. Raises `BadInput` if it is invalid.
 
-    A URL without secrets gets those that `normalize` removed from it, or else those of the same URL in any environment
-    variable. A stored run can therefore be replayed wherever its campaign could run.
+    With `finds_secrets`, a URL without secrets gets those that `normalize` removed from it, or else those of the same URL in
+    any environment variable. A stored run can therefore be replayed wherever its campaign could run.
     """
     url = _parse_name(name, Path())
-    return url if url.secrets else replace(url, secrets=_secrets_by_url.get(str(url)) or _secrets_in_environment(url))
+    if url.secrets or not finds_secrets:
+        return url
+    return replace(url, secrets=_secrets_by_url.get(str(url)) or _secrets_in_environment(url))
 
 
 def short_url(name: str) -> str:

@@ -7,6 +7,7 @@ import os
 import socket
 import ssl
 from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -25,9 +26,11 @@ from rashomon.harness.systems.database_driver import (
     Login,
 )
 from rashomon.systems.mariadb_client import MariaDB
+from rashomon.systems.sql_session import LoginRejected, Rejected, SqlSession, StatementResult
 
 _VARIABLES = {"host": "MYSQL_HOST", "port": "MYSQL_TCP_PORT", "socket": "MYSQL_UNIX_PORT", "password": "MYSQL_PWD"}
 _TRANSIENT_ERRORS = (ER.CON_COUNT_ERROR, ER.SERVER_SHUTDOWN, ER.TOO_MANY_USER_CONNECTIONS, ER.USER_LIMIT_REACHED)
+_LOGIN_ERRORS = (ER.ACCESS_DENIED_ERROR, ER.DBACCESS_DENIED_ERROR, ER.HOST_NOT_PRIVILEGED, 1698)
 _SSL_MODES = ("disabled", "preferred", "required", "verify_ca", "verify_identity")
 _SSL_MODE_SYNONYMS = {
     "disable": "disabled",
@@ -47,6 +50,61 @@ class MySQLByUrl(MariaDB):
     def role(self) -> None:
         """Check that the server responds. A single server has no role."""
         self.execute("SELECT 1")
+
+
+class MySQLSession(SqlSession):
+    default_port = 3306
+    rollback_codes = (ER.LOCK_DEADLOCK, ER.CHECKREAD, 9007)  # Galera reports a conflict as a deadlock, and TiDB as 9007
+    read_only_query = "SELECT @@read_only"
+
+    def open(self, url: DatabaseUrl, timeout: float) -> None:
+        login = _complete(replace(url, database=url.database or "rashomon")) | {"socket": ""}
+        if login["ssl_mode"] == "preferred":  # PyMySQL would spend 0.1 s on each connection to load certificates
+            login["ssl_mode"] = "disabled"
+        self.database = "`" + login["database"].replace("`", "``") + "`"
+        self.level = ""
+        try:
+            self.connection = _connect(login | {"database": None}, timeout)
+        except pymysql.Error as error:
+            kind = LoginRejected if error.args and error.args[0] in _LOGIN_ERRORS else ConnectionError
+            raise kind(str(_failure(error))) from None
+        self.has_database = self._use_database()
+        with suppress(Rejected):  # otherwise the locks of a client that has given up would be held for 50 s
+            self.execute("SET SESSION innodb_lock_wait_timeout = 1")
+
+    def _use_database(self) -> bool:
+        try:
+            self.execute(f"USE {self.database}")
+        except Rejected as error:
+            if error.code == ER.BAD_DB_ERROR:
+                return False
+            raise (LoginRejected if error.code in _LOGIN_ERRORS else ConnectionError)(str(error)) from None
+        return True
+
+    def create_database(self) -> None:
+        if not self.has_database:
+            self.execute(f"CREATE DATABASE IF NOT EXISTS {self.database}")
+            self.has_database = self._use_database()
+
+    def execute(self, statement: str) -> StatementResult:
+        try:
+            with self.connection.cursor() as cursor:
+                return StatementResult(cursor.execute(statement), cursor.fetchall())
+        except pymysql.Error as error:
+            failure = _failure(error)
+            if not failure.is_rejection:
+                raise ConnectionError(str(failure)) from None
+            raise Rejected(error.args[0], str(failure)) from None
+
+    def begin(self, level: str, is_read_only: bool) -> None:
+        self.has_database = self.has_database or self._use_database()
+        if level != self.level:
+            self.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {level}")
+            self.level = level
+        self.execute("START TRANSACTION READ ONLY" if is_read_only else "START TRANSACTION")
+
+    def close(self) -> None:
+        self.connection.close()
 
 
 def log_in(url: DatabaseUrl) -> DatabaseEndpoint:

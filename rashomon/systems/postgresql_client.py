@@ -23,13 +23,40 @@ LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 
 
-class PostgreSQL:
-    not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected)
-    options: dict[str, Any]
-    table = "kv"
+class ResponseTimeouts:
+    """Limits the wait for responses. Set `closed` to end its thread."""
+
+    timeout: float
     waiting: tuple[psycopg.Connection, float] | None = None
     """The connection on which the client is waiting for a response, and the deadline for that response."""
     closed: Event | None = None
+
+    @contextmanager
+    def limit(self, server: psycopg.Connection) -> Iterator[None]:
+        """Disconnect from `server` if the block exceeds the timeout. libpq itself would wait for a response forever."""
+        if self.closed is None:
+            self.closed = Event()
+            Thread(target=self.watch, args=(self.closed,), daemon=True).start()
+        self.waiting = server, monotonic() + self.timeout
+        try:
+            yield
+        finally:
+            self.waiting = None
+
+    def watch(self, closed: Event) -> None:
+        """Disconnect from the server whenever a request has passed its deadline, until `closed` is set. This thread
+        polls, because starting a timer for each request would take longer than most requests.
+        """
+        while not closed.wait(self.timeout / 8):
+            waiting = self.waiting
+            if waiting is not None and monotonic() > waiting[1]:
+                disconnect(waiting[0])
+
+
+class PostgreSQL(ResponseTimeouts):
+    not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected)
+    options: dict[str, Any]
+    table = "kv"
 
     def connect(self, host: str, timeout: float) -> None:
         self.host, self.timeout = host, timeout
@@ -116,27 +143,6 @@ class PostgreSQL:
     def role(self) -> str:
         with self.open(self.host) as here:
             return "backup" if here.execute("SELECT pg_is_in_recovery()").fetchall()[0][0] else "primary"
-
-    @contextmanager
-    def limit(self, server: psycopg.Connection) -> Iterator[None]:
-        """Disconnect from `server` if the block exceeds the timeout. libpq itself would wait for a response forever."""
-        if self.closed is None:
-            self.closed = Event()
-            Thread(target=self.watch, args=(self.closed,), daemon=True).start()
-        self.waiting = server, monotonic() + self.timeout
-        try:
-            yield
-        finally:
-            self.waiting = None
-
-    def watch(self, closed: Event) -> None:
-        """Disconnect from the server whenever a request has passed its deadline, until `closed` is set. This thread
-        polls, because starting a timer for each request would take longer than most requests.
-        """
-        while not closed.wait(self.timeout / 8):
-            waiting = self.waiting
-            if waiting is not None and monotonic() > waiting[1]:
-                disconnect(waiting[0])
 
     def checkpoint(self, host: str) -> None:
         """Write a checkpoint, or a restartpoint on a standby."""

@@ -6,6 +6,7 @@ import math
 import os
 import re
 import socket
+from contextlib import suppress
 from typing import Any
 
 import psycopg
@@ -19,7 +20,11 @@ from rashomon.harness.systems.database_driver import (
     DatabaseFailure,
     Login,
 )
-from rashomon.systems.postgresql_client import PostgreSQL
+from rashomon.systems.postgresql_client import PostgreSQL, ResponseTimeouts
+from rashomon.systems.sql_session import LoginRejected, Rejected, SqlSession, StatementResult
+
+_LOGIN_ERROR = re.compile(r'password|pg_hba\.conf|(role|database) ".*" does not exist|permission denied|not permitted')
+"""libpq has no code for the error of a connection."""
 
 
 class PostgreSQLByUrl(PostgreSQL):
@@ -40,7 +45,45 @@ class PostgreSQLByUrl(PostgreSQL):
             self.primary.execute("SELECT 1")
 
 
-def log_in(url: DatabaseUrl) -> DatabaseEndpoint:
+class PostgreSQLSession(SqlSession, ResponseTimeouts):
+    default_port = 5432
+    rollback_codes = (
+        "40001",
+        "40P01",
+    )  # a serialization failure and a deadlock; 40003 means that the outcome is unknown
+    read_only_query = "SHOW transaction_read_only"
+
+    def open(self, url: DatabaseUrl, timeout: float) -> None:
+        self.timeout = timeout
+        login = _login_of(url) | {"connect_timeout": max(2, math.ceil(timeout)), "target_session_attrs": "any"}
+        try:
+            self.connection = _connect(login)
+        except psycopg.Error as error:
+            reason = _reason(error)
+            raise (LoginRejected if _LOGIN_ERROR.search(reason) else ConnectionError)(reason) from None
+        with suppress(Rejected):  # each deadlock would stall its keys for a second
+            self.execute("SET lock_timeout = '250ms'")
+
+    def execute(self, statement: str) -> StatementResult:
+        try:
+            with self.limit(self.connection):
+                cursor = self.connection.execute(statement)
+            return StatementResult(cursor.rowcount, cursor.fetchall() if cursor.description else ())
+        except psycopg.Error as error:
+            if error.sqlstate is None or self.connection.closed:
+                raise ConnectionError(_reason(error)) from None
+            raise Rejected(error.sqlstate, _reason(error)) from None
+
+    def begin(self, level: str, is_read_only: bool) -> None:
+        self.execute(f"BEGIN ISOLATION LEVEL {level}{' READ ONLY' if is_read_only else ''}")
+
+    def close(self) -> None:
+        if self.closed is not None:
+            self.closed.set()
+        self.connection.close()
+
+
+def _login_of(url: DatabaseUrl) -> Login:
     hosts, ports = (",".join(server[part] for server in url.servers) for part in (0, 1))
     given = {"host": hosts, "port": ports, "user": url.user, "dbname": url.database, **url.parameters, **url.secrets}
     login: Login = {name: value for name, value in given.items() if value.strip(",")}
@@ -49,6 +92,11 @@ def log_in(url: DatabaseUrl) -> DatabaseEndpoint:
     login |= url.secrets
     login.setdefault("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT") or CONNECT_SECONDS)
     login.setdefault("fallback_application_name", "rashomon")
+    return login
+
+
+def log_in(url: DatabaseUrl) -> DatabaseEndpoint:
+    login = _login_of(url)
     try:
         with _connect(login) as connection:
             info = connection.info

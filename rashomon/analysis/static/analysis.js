@@ -10,3 +10,8 @@
 addEventListener("beforeprint", () => {
   for (const details of document.querySelectorAll("details.printed")) details.open = true;
 });
+// A link to a folded proof unfolds it.
+addEventListener("hashchange", () => {
+  const target = document.getElementById(decodeURIComponent(location.hash.slice(1)));
+  if (target instanceof HTMLDetailsElement) target.open = true;
+});

@@ -58,6 +58,8 @@ class NewClient:
     """The credentials that the client reads from the environment."""
     unset_variables: list[str] = field(default_factory=list, kw_only=True)
     """The names of those that the user has yet to set."""
+    unserved: list[str] = field(default_factory=list, kw_only=True)
+    """The replicas that run another program than the product, such as a coordinator."""
     measurements: list[tuple[str, str]] = field(default_factory=list, kw_only=True)
     """The title and the text of a line for each thing that was measured."""
 
@@ -125,7 +127,9 @@ def class_to_complete(name: str, ports: Ports, start: ReplicaSetup) -> NewClient
     if database and database.client == "python":
         client.remarks.append(f"There is no built-in client for {database.title}.")
     if database and database.title == "CockroachDB":
-        client.remarks.append("It speaks the protocol of PostgreSQL, so you can try --client postgresql.")
+        client.remarks.append(
+            "It speaks the protocol of PostgreSQL, so you can try --client postgresql://root@localhost/defaultdb."
+        )
     client.missing.append(f"The client is incomplete: implement `read` and `write` in {name}_client.py.")
     if start.compose:
         _ask_for_password(client, start.compose, f"{name}_client.py")

@@ -18,6 +18,8 @@ class WrittenAnalysis(NamedTuple):
     page: Path | None
     """None if the page could not be written."""
     markdown: JobSummary
+    levels: Sequence[str] = ()
+    """A sentence for each isolation level of an SQL cluster."""
 
 
 def write_analysis(
@@ -34,7 +36,12 @@ def write_analysis(
         analysis = analyze_search(search, directory, remarks, untried)
         commands = {index: repeat_command(search, index, directory, campaign) for index in search.state.worst_first()}
         summary = issue_text(analysis, summary, commands)
-        return WrittenAnalysis(write_atomically(path, analysis_page(analysis)), summary)
+        levels = [
+            f"{system.setup.name}: {sentence}" if analysis.systems[1:] else sentence
+            for system in analysis.systems
+            for sentence in (system.levels.sentences() if system.levels else ())
+        ]
+        return WrittenAnalysis(write_atomically(path, analysis_page(analysis)), summary, levels)
     except Exception as error:  # the search's verdict must not depend on its page
         with suppress(OSError):
             path.unlink()  # an earlier invocation's page would be mistaken for the current one

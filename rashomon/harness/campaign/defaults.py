@@ -221,7 +221,11 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
     model = workload_class.Options
     client = system.client_interface
     defaults = dict(workload_class.defaults_for_client(client.methods) if client and client.methods else {})
-    defaults |= {name: value for name, value in system.workload_defaults.items() if name in model.model_fields}
+    of_system = {
+        **system.workload_defaults,
+        **(client.workload_defaults(system.options.model_dump()) if client else {}),
+    }
+    defaults |= {name: value for name, value in of_system.items() if name in model.model_fields}
     if system.consistency == EVENTUAL:
         defaults |= workload_class.eventual_options
     if "odd_values" in model.model_fields and not system.takes_odd_values:
@@ -294,9 +298,13 @@ def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
         options[name] = {
             key: value for key, value in defaults.items() if key != "reason" or "level" not in given
         } | given
+    client = system.client_interface
+    of_client = client.checker_options(case.system.options, workload_options(system, case.workload)) if client else {}
     for name in checker_names(case):
         fields = getattr(CHECKERS[name].Options, "model_fields", {})
-        if level and "level" in fields and "level" not in options.get(name, {}):
+        if name in of_client:
+            options[name] = {**of_client[name], **options.get(name, {})}
+        elif level and "level" in fields and "level" not in options.get(name, {}):
             reason = {"reason": system.isolation_level_reason(case.system.options)} if "reason" in fields else {}
             options[name] = {"level": level, **reason, **options.get(name, {})}
         if system.leader_role and "leader_role" in fields:

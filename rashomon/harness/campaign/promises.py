@@ -20,6 +20,9 @@ def with_system_promises(case: RunSpec, system: System) -> Named:
     options = dict(workload.options)
     if system.workload_defaults.get("single_queue") and not options.get("single_queue", True):
         raise validation_error(f"the requests of {name} have no {{key}}: remove `single_queue`", "workloads")
+    client = system.client_interface
+    if options.get("sql_levels") and not (client and "sql_levels" in client.workload_defaults(case.system.options)):
+        raise validation_error(f"{name} has no `sql` section: remove `sql_levels`", "workloads")
     for option in workload_class.options_from_system:
         if system.needs_state_machine:
             if options.get(option):

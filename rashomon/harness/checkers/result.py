@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal
 
@@ -186,6 +186,8 @@ class Finding:
     """The loss in the same run that explains this finding, such as `lost write`. This field is not stored in `results.json`."""
     assertion: str = field(default="", repr=False, compare=False, kw_only=True)
     """The name of the failed assertion, if the finding reports one. This field is not stored in `results.json`."""
+    rules_out: Sequence[str] = field(default=(), repr=False, compare=False, kw_only=True)
+    """The weakest isolation levels that an allowed anomaly violates. This field is not stored in `results.json`."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence))
@@ -297,6 +299,7 @@ class CheckResult:
             del result["unmet"]
         for finding in (*result["findings"], *result["allowed"]):
             del finding["suggests_initial_value"], finding["maelstrom_gap"], finding["caused_by"], finding["assertion"]
+            del finding["rules_out"]
             for optional in ("omission", "explanation", "crash"):
                 if finding[optional] is None:
                     del finding[optional]

@@ -27,6 +27,7 @@ class Needs:
         for system in systems:
             self.paths |= {system.path.parent, system.compose_path.parent, *system.uploaded_files()}
             self.paths.update(filter(exists_or_raise, system.recording_files()))
+            modules.update(module for driver in system.client_kind.drivers for module in driver.locations)
             if client := system.client_class:
                 self.paths.add(client.path.parent)
                 modules.update(_imported_packages(client.path, client.path.parent, set()))

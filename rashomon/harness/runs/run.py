@@ -54,6 +54,7 @@ from rashomon.harness.runs.kept_data import keep_data_if_failed
 from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.runs.simulated_steps import Simulate, SimulatedSteps, simulated_steps
+from rashomon.harness.runs.statements import add_statements
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.workload import Workload
@@ -258,6 +259,7 @@ class _Run:
         record.audit = record.audit or validate(history)
         if history and not record.audit:
             record.checks = run_checkers(checkers, history, options)
+            add_statements(self.spec, record.checks)
         record.seconds["check"] = round(time.monotonic() - began, 3)
 
     def _report(self) -> None:

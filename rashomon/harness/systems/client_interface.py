@@ -1,9 +1,9 @@
-"""The interface of the kinds of client: a Python class (`class_client.py`), HTTP requests (`http/client.py`), and
-commands (`command/client.py`).
+"""The interface of the kinds of client: a Python class (`class_client.py`), HTTP requests (`http/client.py`),
+commands (`command/client.py`), and SQL (`sql/client.py`).
 
 For maintainers: adding a kind of client
 
-A description names its client with `client`, `http` or `command`. The last is an example to follow.
+A description names its client with `client`, `http`, `sql` or `command`. The last is an example to follow.
 
 1. Write the schema of the new section, as in `harness/systems/command/description.py`. Add its key to `Description` in
    `harness/systems/description.py`, and to `_has_one_client` there.
@@ -25,11 +25,14 @@ A description names its client with `client`, `http` or `command`. The last is a
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from rashomon.harness.checkers.text.client_advice import CLASS_ADVICE, ClientAdvice
+from rashomon.harness.systems.client import Client
+from rashomon.harness.systems.setup_requests import set_up
+from rashomon.harness.systems.software import Software
 
 NON_OPERATION_METHODS = {"connect", "close", "role", "members", "join", "leave"}
 """The methods of a client class that manage connections or the cluster, as opposed to performing operations."""
@@ -71,6 +74,40 @@ class ClientInterface(ABC):
     """Whether the client tries the examples of a manual, which the user has not reviewed as a description."""
     advice: ClientAdvice = CLASS_ADVICE
     """The questions that help to rule out the client as the cause of a finding."""
+    drivers: Sequence[Software] = ()
+    """The packages that a built-in client needs."""
+    search_workloads: Mapping[str, Sequence[Mapping[str, Any]]] = {}
+    """The workloads of a search, each with the sets of options to choose from. By default, it has all that the client fits."""
+    needs_mild_latency = False
+    """Whether a search begins with the `mild_latency` of its playbook."""
+
+    def workload_defaults(self, options: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Return the defaults of workloads that follow from the system's options."""
+        return {}
+
+    def checker_options(
+        self, options: Mapping[str, Any], workload: Mapping[str, Any]
+    ) -> Mapping[str, Mapping[str, Any]]:
+        """Return the defaults of checkers that follow from the options of the system and the workload."""
+        return {}
+
+    def statements(self, options: Mapping[str, Any], transaction: Mapping[str, Any]) -> list[str]:
+        """Return what the client has sent for an operation of a finding, if it can tell."""
+        return []
+
+    @property
+    def variables(self) -> Mapping[str, str]:
+        """Additional environment variables of the processes that run the client."""
+        return {}
+
+    def secret_options(self, service_variables: Callable[[], Mapping[str, str]]) -> Mapping[str, Any]:
+        """Return options that must stay out of command lines and files. The argument reads those of a Compose file."""
+        return {}
+
+    def prepare_cluster(self, replicas: Sequence[str], connect: Callable[[], Client], seconds: float) -> None:
+        """Prepare a cluster that has just started for the workload. Raises `ClusterError`."""
+        if self.setup_requests:
+            set_up(self.setup_requests, self.methods or (), replicas, connect, seconds)
 
     @property
     def described_operations(self) -> frozenset[str]:

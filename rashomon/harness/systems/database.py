@@ -21,13 +21,15 @@ from rashomon.harness.database_url import DatabaseUrl, parse_url, short_url
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.files import python_path
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.history.values import show
 from rashomon.harness.systems.class_client import ClassClient
 from rashomon.harness.systems.database_driver import DatabaseEndpoint, DatabaseFailure, load_driver
 from rashomon.harness.systems.description import Description
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, SQL_LEVELS, ExternalSystem
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.external_loader import BadDescription
 from rashomon.harness.systems.software import DRIVERS, Software, require_software
+from rashomon.harness.systems.sql.description import spell_level
 from rashomon.harness.systems.system import SystemOptions
 from rashomon.harness.systems.table_keeper import TableKeeper
 from rashomon.harness.workloads import WORKLOADS, default_candidates
@@ -208,7 +210,7 @@ def load_database(name: str) -> type[DatabaseSystem]:
         raise BadDescription(str(error)) from None
     kind = _KINDS[url.scheme]
     # The value becomes part of a statement, so only the known settings are accepted.
-    setting: Any = Annotated[Literal[kind.settings], BeforeValidator(_spell_setting)]
+    setting: Any = Annotated[Literal[kind.settings], BeforeValidator(spell_level)]
     client = ClassClient(BUILTIN_SYSTEMS_DIRECTORY.resolve(), kind.client, None)
     client.client_name = f"the client for {short_url(str(url))}"
     client.methods = DatabaseSystem.methods
@@ -226,8 +228,3 @@ def load_database(name: str) -> type[DatabaseSystem]:
 def url_drivers() -> list[tuple[str, Software]]:
     """Return the drivers that database URLs need, each with the kind of URL that needs it."""
     return [(f"{scheme}:// URLs", driver) for scheme, kind in _KINDS.items() for driver in kind.drivers]
-
-
-def _spell_setting(setting: Any) -> Any:
-    """Accept `REPEATABLE READ`, `repeatable-read` and `repeatable_read`."""
-    return setting.lower().replace("-", " ").replace("_", " ") if isinstance(setting, str) else setting

@@ -16,6 +16,7 @@ from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, HttpDescri
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
+from rashomon.harness.systems.sql.description import PRIMARY, SqlDescription
 from rashomon.harness.systems.start_lines.lines import FailedRestart, StartLines
 from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.yaml_document import Document, validation_error
@@ -25,7 +26,7 @@ _PLACEHOLDER_SCRIPT = re.compile(r"(exec +)?(sleep +[\w.]+|tail +-f +/dev/null)"
 """Matches a script that only waits, such as `exec sleep infinity`."""
 _MODEL_METHODS = ("model_dump", "model_validate")
 """The prefixes that pydantic does not allow in the name of a field."""
-_ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions", "maintenance", "command")
+_ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions", "maintenance", "command", "sql")
 _NOT_WITH_START = ("run", "kinds", "setup", "prepare", "assemble", "user")
 _ONLY_WITH_START = ("after_each_start", "start_together", "failed_restart")
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
@@ -40,7 +41,7 @@ class Description(BaseModel):
     to them.
 
     A description needs exactly one of `run`, `kinds`, `start`, `compose` and `addresses`, and exactly one of `client`,
-    `http` and `command`.
+    `http`, `command` and `sql`.
 
     The scripts `run` and `prepare` are executed with `sh -euc`, so a failing command ends the script. Their working
     directory is the replica's own directory, which survives a kill. Scripts have these environment variables, in
@@ -73,7 +74,7 @@ class Description(BaseModel):
         pattern=r"^(.+\.py:\w+)?$",
         description="The Python client class, as `file.py:Class`, with a path relative to the description. The class needs "
         "`connect(host, timeout)` and one method per operation, such as `read(key)` and `write(key, value)`. Use one of "
-        "`client`, `http` and `command`.",
+        "`client`, `http`, `command` and `sql`.",
     )
     http: HttpDescription | None = Field(
         default=None,
@@ -82,6 +83,11 @@ class Description(BaseModel):
     command: CommandDescription | None = Field(
         default=None,
         description="The operations as commands of the system's own client program. Use this key instead of `client`. Not "
+        "allowed with `addresses`.",
+    )
+    sql: SqlDescription | None = Field(
+        default=None,
+        description="The login for transactions in the protocol of PostgreSQL or MySQL. Use this key instead of `client`. Not "
         "allowed with `addresses`.",
     )
     run: Scripts = Field(
@@ -332,7 +338,8 @@ class Description(BaseModel):
     def lists_by_key(self) -> dict[str, list[Any]]:
         """The keys that have an entry for each replica."""
         ports = {"http.port": self.http and self.http.port, "command.port": self.command and self.command.port}
-        values = {**ports, "leader_role": self.leader_role, "role_port": self.role_port}
+        values: dict[str, Any] = {**ports, "sql.port": self.sql and self.sql.port}
+        values |= {"leader_role": self.leader_role, "role_port": self.role_port}
         return {key: value for key, value in values.items() if isinstance(value, list)}
 
     def problem_of_lists(self, replicas: int) -> str | None:
@@ -350,11 +357,15 @@ class Description(BaseModel):
 
     @model_validator(mode="after")
     def _has_one_client(self) -> Description:
-        if sum(map(bool, (self.client, self.http, self.command))) != 1:
+        if sum(map(bool, (self.client, self.http, self.command, self.sql))) != 1:
             raise ValueError(
-                "a system needs exactly one of `client` (a class, as `file.py:Class`), `http` (HTTP requests) and "
-                "`command` (a client program)"
+                "a system needs exactly one of `client` (a class, as `file.py:Class`), `http` (HTTP requests), "
+                "`command` (a client program) and `sql` (a database URL)"
             )
+        if self.sql and self.leader_role not in (None, PRIMARY):
+            raise validation_error(f"the SQL client calls the leader `{PRIMARY}`: write that", "leader_role")
+        if self.sql and not self.leader_role and (self.sql.primary or not self.sql.standby_reads):
+            raise validation_error(f"`primary` and `standby_reads` need standbys: add `leader_role: {PRIMARY}`", "sql")
         return self
 
     @model_validator(mode="after")

@@ -43,6 +43,7 @@ from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.history.functions import DELETE
+from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.in_runner import install_advice, is_in_runner
 from rashomon.harness.spec.run import RunSpec, assign_parts
 from rashomon.harness.systems.assertion import problem_of_assertions
@@ -52,8 +53,8 @@ from rashomon.harness.systems.description import Description, files_without_here
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.place import PING_SECONDS, Place, ProgramEnded, Programs, RunClients
 from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
-from rashomon.harness.systems.setup_requests import set_up
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
+from rashomon.harness.systems.sql.description import ALL_LEVELS
 from rashomon.harness.systems.system import HARNESS, System
 from rashomon.harness.systems.upgrades import missing_program, problem_of_changes
 from rashomon.node.machine import Machine
@@ -62,8 +63,6 @@ from rashomon.node.protocol import SPARE, Outcome
 _FIRST_PAGE_SECONDS = 30.0
 """An application may migrate its database during its first request, which a second request must not overlap."""
 BUILTIN_SYSTEMS_DIRECTORY = PACKAGE_DIRECTORY / "systems"
-SQL_LEVELS = ("read uncommitted", "read committed", "repeatable read", "serializable")
-"""The isolation levels of the SQL standard."""
 _TRACING_SLOWDOWN = 4
 
 _IDLE = "while sleep 60; do :; done"
@@ -209,6 +208,8 @@ class ExternalSystem(System):
     def isolation_settings(self) -> Sequence[str]:
         """The values of the option `isolation` that are worth testing. Empty if the system has no such option."""
         configured = self.options.model_dump().get("isolation")
+        if configured == ALL_LEVELS:
+            return SQL_LEVELS
         return [] if configured is None else list(dict.fromkeys([*SQL_LEVELS, configured]))
 
     def _kind_of(self, replica: str) -> ReplicaKind:
@@ -229,7 +230,10 @@ class ExternalSystem(System):
         programs = [DOCKER_COMPOSE] if self.description.compose else programs
         # The packages of another interpreter are unknown.
         drivers = drivers_of(self.client_class.path) if self.client_class and not self.description.python else []
-        return [software.with_options(self.option_variables) for software in (*programs, *drivers)]
+        return [
+            software.with_options(self.option_variables)
+            for software in (*programs, *drivers, *self.client_kind.drivers)
+        ]
 
     @property
     def how_to_install(self) -> str:
@@ -246,6 +250,10 @@ class ExternalSystem(System):
     @property
     def client_options(self) -> Mapping[str, Any]:
         """Options for the client class that must stay out of command lines and files, such as a password."""
+        return self.client_kind.secret_options(lambda: self._service_variables)
+
+    @property
+    def _service_variables(self) -> Mapping[str, str]:
         return {}
 
     @property
@@ -355,11 +363,12 @@ class ExternalSystem(System):
     def start_clients(self, run: RunClients, replicas: Sequence[str]) -> None:
         """Start two processes that run the client class: one for the workload, and one for the harness's status requests."""
         python, *arguments = self.client_command
+        variables = {**self.client_kind.variables, **self.client_variables}
 
         def start(member: str) -> Path:
             command = [python, str(EXECUTABLES_DIRECTORY / "clients.py"), f"{member}.sock", *arguments]
             try:
-                return run(member, command, {"REPLICAS": " ".join(replicas), **self.client_variables})
+                return run(member, command, {"REPLICAS": " ".join(replicas), **variables})
             except ProgramEnded as error:
                 hint = self.how_to_install if error.exit_code == _EXIT_NOT_FOUND else ""
                 reason = str(error) or "the client class cannot be started"
@@ -371,9 +380,9 @@ class ExternalSystem(System):
         self.run_name = run
         if self.is_attached:
             self.key_prefix = f"rashomon-{run}-"
-        elif requests := self.client_kind.setup_requests:
+        else:
             replicas = [place.replica for place in places if self.serves_clients(place.replica)]
-            set_up(requests, self.methods or (), replicas, self.client, timeout_seconds)
+            self.client_kind.prepare_cluster(replicas, self.client, timeout_seconds)
 
     def hint_for_death(self, place: Place, exit_code: int | None, reason: str) -> str:
         kind = self._kind_of(place.replica)

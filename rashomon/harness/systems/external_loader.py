@@ -23,6 +23,8 @@ from rashomon.harness.systems.http.client import DescribedHttpClient
 from rashomon.harness.systems.http.document import DescriptionDocument
 from rashomon.harness.systems.ignored_keys import ignored_keys
 from rashomon.harness.systems.queues import queue_options
+from rashomon.harness.systems.sql.client import DescribedSqlClient
+from rashomon.harness.systems.sql.description import SqlOptions, option_fields
 from rashomon.harness.systems.start_lines.lines import replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.survived_faults import parse_survived_faults
@@ -66,6 +68,8 @@ def _client_of(description: Description, path: Path, source: ClientClass | None)
         return DescribedHttpClient(path, description.http)
     if description.command is not None:
         return CommandClient(path, description.command)
+    if description.sql is not None:
+        return DescribedSqlClient(description.sql, description.leader_role is not None, description.levels)
     return ClassClient(path.parent, description.client, source)
 
 
@@ -109,6 +113,18 @@ def _as_list(value: Any) -> Any:
     return [value] if isinstance(value, str | int | float) else value
 
 
+def _options_model(description: Description, document: Document) -> type[SystemOptions]:
+    fields: dict[str, Any] = {option: (_type_of(default), default) for option, default in description.options.items()}
+    try:
+        fields |= option_fields(description.options) if description.sql else {}
+    except ValidationError as error:
+        sentence, place = explain(error, SqlOptions)
+        raise document.error(sentence, ("options", *place)) from error
+    with warnings.catch_warnings():  # names such as `schema` and `json` shadow only deprecated methods of pydantic
+        warnings.simplefilter("ignore", UserWarning)
+        return create_model("Options", __base__=SqlOptions if description.sql else SystemOptions, **fields)
+
+
 @lru_cache(maxsize=64)
 def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     document = read_document(path, number_keys=("results",), kind=DescriptionDocument)
@@ -133,10 +149,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         raise document.error(sentence, ("run",))
     for key in ignored_keys(description):
         _log.warning("warning: %s", document.error(str(key), key.place))
-    fields: dict[str, Any] = {option: (_type_of(default), default) for option, default in description.options.items()}
-    with warnings.catch_warnings():  # names such as `schema` and `json` shadow only deprecated methods of pydantic
-        warnings.simplefilter("ignore", UserWarning)
-        options = create_model("Options", __base__=SystemOptions, **fields)
+    options = _options_model(description, document)
     _check_search_options(description, options, document)
     members: dict[str, Any] = {"path": path, "description": description, "methods": methods, "Options": options}
     members["client_class"] = source

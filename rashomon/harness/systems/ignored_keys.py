@@ -36,7 +36,7 @@ def ignored_keys(description: Description) -> Iterator[IgnoredKey]:
     for key in ("prepare", "user") if description.kinds else ():
         if getattr(description, key) and all(getattr(kind, key) for kind in description.kinds.values()):
             yield IgnoredKey((key,), f"because every kind has its own `{key}`: remove it")
-    if description.levels and "isolation" not in description.options:
+    if description.levels and "isolation" not in description.options and not description.sql:
         yield IgnoredKey(("levels",), "without the option `isolation`: add that to `options`, or remove it")
     if description.cache_seconds and not description.converges:
         yield IgnoredKey(("cache_seconds",), "with `converges: false`: remove one of the two")

@@ -33,14 +33,15 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cached_property, lru_cache
 from random import Random
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Literal
 
-from pydantic import Field
+from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
 
 from rashomon.faults.randomness import random_share_for, shared_rng_for
 from rashomon.harness.checkers.isolation.durability import find_missing_writes, keys_with_unseen_appends
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.sql_levels import SQL_LEVELS, key_at_level, level_of_key
 from rashomon.harness.workloads.workload import (
     FinalOperation,
     Memory,
@@ -141,15 +142,21 @@ class TransactionWorkload(Workload):
         used slot first.
         """
 
+    @property
+    def sql_levels(self) -> Sequence[str]:
+        """The levels that have their own keys."""
+        return ()
+
     def plan(self, process: int, number: int) -> Operation:
         rng = shared_rng_for(self.seed, process, number)
+        level = rng.choice(self.sql_levels) if self.sql_levels else ""
         first_value = self.first_value(process, number)
         writes: Counter[int] = Counter()
         steps: list[Step] = []
         for f, slot in self.steps(rng, rng.random() < self.options.read_only):
             writes[slot] += f != "r"
             value = None if f == "r" else self.value(first_value + writes[slot], steps)
-            steps.append([f, self.key_name(slot, self.epoch(slot, number)), value])
+            steps.append([f, key_at_level(self.key_name(slot, self.epoch(slot, number)), level), value])
         return {"f": TRANSACTION, "key": "", "value": steps}
 
     def first_value(self, process: int, number: int) -> int:
@@ -175,7 +182,8 @@ class TransactionWorkload(Workload):
             slot, epoch = self.parse_key(key)
             if slot == self.options.keys:  # a resting key
                 return key
-            return self.key_name(slot, max(epoch, self.epoch(slot, memory[_HIGHEST_SEEN])))
+            newest = self.key_name(slot, max(epoch, self.epoch(slot, memory[_HIGHEST_SEEN])))
+            return key_at_level(newest, level_of_key(key))
 
         return {**planned, "value": [[f, latest(key), value] for f, key, value in planned["value"]]}
 
@@ -228,7 +236,9 @@ class TransactionWorkload(Workload):
 
     def read_together(self, keys: Sequence[str]) -> Iterable[Sequence[str]]:
         """Split the keys into batches. Each final read transaction reads one batch."""
-        return [keys[first : first + _KEYS_PER_FINAL_READ] for first in range(0, len(keys), _KEYS_PER_FINAL_READ)]
+        groups = [[key for key in keys if level_of_key(key) == level] for level in self.sql_levels] or [list(keys)]
+        size = _KEYS_PER_FINAL_READ
+        return [group[first : first + size] for group in groups for first in range(0, len(group), size)]
 
     def epoch(self, slot: int, number: int) -> int:
         """Return how many times the key at index `slot` has been replaced by a new key when the clients reach
@@ -243,7 +253,9 @@ class TransactionWorkload(Workload):
         """
         samples = 1000
         writes = _count_writes(type(self), self.options.model_dump_json(), samples)
-        return [writes[slot] * self.clients / samples for slot in range(self.options.keys)]
+        return [
+            writes[slot] * self.clients / samples / (len(self.sql_levels) or 1) for slot in range(self.options.keys)
+        ]
 
     @cached_property
     def _weights(self) -> Sequence[float]:
@@ -266,7 +278,7 @@ class TransactionWorkload(Workload):
 
     def parse_key(self, key: str) -> tuple[int, int]:
         """Return the slot and the epoch from which `key_name` made a key."""
-        slot, _, epoch = key.removeprefix(self.key_prefix).partition("_")
+        slot, _, epoch = key.removeprefix(self.key_prefix).partition("@")[0].partition("_")
         return int(slot), int(epoch)
 
 
@@ -292,6 +304,23 @@ class ListAppend(TransactionWorkload):
     summary = "Transactions read lists and append values to them; each read reveals the order of the appends."
     checkers = ("isolation", "availability", "faults")
     traits = WorkloadTraits(option_values=TRANSACTION_OPTION_VALUES, more_option_values=_LOW_CONTENTION)
+
+    class Options(TransactionOptions):
+        sql_levels: list[Literal[SQL_LEVELS]] = Field(  # type: ignore[valid-type]
+            default=[],
+            description="The isolation levels among which each transaction chooses. Each level has its own keys, and is "
+            "checked on its own. Only for a description with `sql`, where the default follows from the option `isolation`.",
+        )
+
+        @model_serializer(mode="wrap")
+        def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+            return {name: value for name, value in serialize(self).items() if name != "sql_levels" or value}
+
+    options: Options
+
+    @property
+    def sql_levels(self) -> Sequence[str]:
+        return self.options.sql_levels
 
     def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
         if is_read_only:

@@ -206,6 +206,14 @@ COMMAND: dict[str, Any] = {
         "ten": {"request": "get", "session": "kv", "acknowledged": [{"status": "reply"}]},
     },
 }
+SQL = {
+    "url": "postgresql://ann@localhost/shop",
+    "port": 5433,
+    "password_variable": "SECRET",
+    "primary": "n1",
+    "standby_reads": False,
+    "sessions": ["SET a = 1"],
+}
 COMMAND_WITHOUT_PROMPT = {key: value for key, value in COMMAND.items() if key != "prompt"} | {"quiet_seconds": 0.5}
 ONLY_IN_A_RUNNING_SEARCH = {"quiet_seconds", "keep_ids", "skip"}
 """The keys that are read only while an application runs, so that `observe` cannot show them. This list may only shrink."""
@@ -363,6 +371,7 @@ def test_the_examples_have_every_key() -> None:
     examples = [start | CLIENTS["client"] for start in STARTS.values()] + [STARTS["run"] | OPTIONAL | {"http": HTTP}]
     examples += [STARTS["run"] | keys for keys in DEPENDENT] + [MONITORED | CLIENTS["http"]]
     examples += [STARTS["compose"] | {"command": command} for command in (COMMAND, COMMAND_WITHOUT_PROMPT)]
+    examples.append(STARTS["run"] | {"sql": SQL, "leader_role": "primary"})
     covered = {name for data in examples for _, name in keys_in(Description.model_validate(data), data)}
     assert keys_of(Description) - covered == set()
 
@@ -389,6 +398,13 @@ def test_no_key_of_http_is_silently_ignored(descriptions: Descriptions) -> None:
         alone = STARTS["compose"] | {"http": CLIENTS["http"]["http"] | {key: HTTP[key]}}
         ignored += descriptions.silently_ignored(alone, [("http", key)])
     assert {path[-1] for path in ignored} == ONLY_IN_A_RUNNING_SEARCH
+
+
+@pytest.mark.slow
+def test_no_key_of_sql_is_silently_ignored(descriptions: Descriptions) -> None:
+    data = STARTS["run"] | {"sql": SQL, "leader_role": "primary"}
+    assert descriptions.load(data) is not None and not descriptions.warnings
+    assert descriptions.silently_ignored(data, paths_in(data, "sql")) == []
 
 
 @pytest.mark.slow

@@ -31,7 +31,7 @@ def test_a_list_instead_of_a_mapping(tmp_path: Path) -> None:
 def test_no_client_or_two(tmp_path: Path) -> None:
     without = error_of(tmp_path, "run: store")
     assert without == snapshot(
-        "store.yaml:1: a system needs exactly one of `client` (a class, as `file.py:Class`), `http` (HTTP requests) and `command` (a client program)"
+        "store.yaml:1: a system needs exactly one of `client` (a class, as `file.py:Class`), `http` (HTTP requests), `command` (a client program) and `sql` (a database URL)"
     )
     assert error_of(tmp_path, "run: store", "client: client.py:Client", HTTP) == without
 

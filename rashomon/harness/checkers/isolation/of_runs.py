@@ -16,6 +16,8 @@ from rashomon.harness.checkers.isolation.checker import STRONGEST, check_list
 from rashomon.harness.checkers.isolation.durability import MissingWrite, find_missing_writes
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.isolation.requirement import RequiredLevel
+from rashomon.harness.checkers.isolation.sql_parts import sql_transactions
+from rashomon.harness.checkers.isolation.sql_runs import Standbys, check_sql_run
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.final_reads import describe_doubt
@@ -54,6 +56,12 @@ class LevelOptions(CheckerOptions):
         return level
 
 
+class SqlRequirement(CheckerOptions):
+    default: str = Field(description="The SQL level of the transactions whose keys name none.")
+    levels: dict[str, str] = Field(description="The required level for each SQL level, unless `level` is set.")
+    standbys: Standbys = Field(description="Whether there are standbys, and whether their reads are checked.")
+
+
 class IsolationOptions(LevelOptions):
     reason: str = Field(
         default="",
@@ -65,6 +73,10 @@ class IsolationOptions(LevelOptions):
         default=True,
         description="Whether an acknowledged write that the final reads miss is a violation at every level. It is false for "
         "workloads that promise only an isolation level.",
+    )
+    sql: SqlRequirement | None = Field(
+        default=None,
+        description="What a cluster with an `sql` section promises at each level. It is filled in from the description.",
     )
 
 
@@ -83,17 +95,29 @@ class Isolation(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         level, durability = self.options.level, getattr(self.options, "durability", True)
+        sql: SqlRequirement | None = getattr(self.options, "sql", None)
+
+        def check_events(events: Sequence[Event], model: str) -> CheckResult:
+            result = check_list(events, model, options.limits, is_run=True)
+            for operation in (shown for finding in (*result.findings, *result.allowed) for shown in finding.operations):
+                end = operation["index"] - 1
+                operation.update(_as_recorded(history, events[end].get("position", end)))
+            return result
+
         try:
-            result = check_list(history, level or STRONGEST, options.limits, is_run=True)
+            if sql is None:
+                result = check_events(history, level or STRONGEST)
+            else:
+                transactions = sql_transactions(history, sql.default, sql.standbys != "none")
+                result = check_sql_run(transactions, lambda name: level or sql.levels[name], sql.standbys, check_events)
             missing = find_missing_writes(history) if durability else []
         except (BadInput, BadHistory) as error:
             return CheckResult(self.name, "unknown", str(error))
-        for finding in (*result.findings, *result.allowed):
-            for operation in finding.operations:
-                operation.update(_as_recorded(history, operation["index"] - 1))
         result = _with_missing_writes(result, missing, silent_replicas(history))
         reason = (self.options.reason or "the campaign specifies that level") if level else _NO_LEVEL_NAMED
         requirement = RequiredLevel.from_name(level).describe(reason, is_run=durability)
+        if sql and not level:
+            requirement = "required: the `levels` of the description" + (" and no lost write" if durability else "")
         return replace(
             result,
             sentence=f"{result.sentence}; {requirement}",

@@ -188,7 +188,7 @@ class _IsolationCheck:
                 continue
             try:
                 proof = self._checker.prove(model)
-                finding = finding_from_proof(self._checker, proof)
+                finding = replace(finding_from_proof(self._checker, proof), rules_out=[model.name])
             except Stopped:
                 continue
             if finding.anomaly != LOST_WRITE:

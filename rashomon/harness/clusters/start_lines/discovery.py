@@ -68,6 +68,8 @@ _PAUSE = "sleep 3"
 _PORT = re.compile(r"(?<!\d)\d{4,5}(?!\d)")
 _REDIRECTION = re.compile(r"""(?<![<>])>>?\s*(?!&)[^\s;&|'"]+""")
 _CD = re.compile(r"(?:^|[;&\n])\s*(?:cd|pushd)\s")
+_NUMBERED_MEMORY = re.compile(r"/dev/shm/.*\d{6}.*")
+"""Shared memory that has another name at every start."""
 _MAX_LISTED = 4
 
 
@@ -113,7 +115,7 @@ def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discove
     failed_starts.forget(own=True)
     needed_seconds = math.ceil(_READY_FACTOR * chosen.longest_seconds)
     ready_seconds = needed_seconds if needed_seconds > _LINE_SECONDS else None
-    data_paths = names(chosen.paths.created)
+    data_paths = [name for name in names(chosen.paths.created) if not _NUMBERED_MEMORY.fullmatch(name)]
     return Discovery(chosen.lines, data_paths, names(chosen.hidden), reused, ready_seconds, names(chosen.paths.outputs))
 
 

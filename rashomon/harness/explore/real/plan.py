@@ -103,7 +103,7 @@ class Plan:
         for_any_replica = {*OPTIONAL_PATTERNS, *SINGLE_OUTAGES}
         self._patterns = {
             name: pattern
-            for name, pattern in {**self.default_patterns, **OPTIONAL_PATTERNS}.items()
+            for name, pattern in {**self.default_patterns, **subject.mild_patterns, **OPTIONAL_PATTERNS}.items()
             if name not in OPTIONAL_PATTERNS or all(map(subject.declared_options, pattern.faults))
             if not self.has_independent_replicas or FAULTS_BETWEEN_REPLICAS.isdisjoint(pattern.faults)
             if self._has_followers or pattern.is_heavy or name in for_any_replica or not pattern.needs_followers
@@ -211,7 +211,9 @@ class Plan:
         usual_kinds = [name for name in kinds if self.kinds_of(name) <= {*USUAL_KINDS}]
         long_outage = [name for name in self.pattern_names if name in PATTERNS and PATTERNS[name].is_heavy][:1]
         can_fail_over = self.subject.cases[0].replicas > 1 or bool(self.used_services)
-        opening: list[tuple[str, Variant]] = [(name, "opening" if can_fail_over else "short") for name in first]
+        mild = [name for name in self.pattern_names if name in self.subject.mild_patterns]
+        opening: list[tuple[str, Variant]] = [(name, "short") for name in mild]
+        opening += [(name, "opening" if can_fail_over else "short") for name in first if name not in mild]
         opening += [(name, "short") for name in (*usual_kinds, *long_outage, *kinds) if name not in first]
         for name in filter(self._has_time_for_failovers, first):
             if self.learned.lacks_failover:
@@ -370,15 +372,16 @@ class Plan:
         # A power loss needs strace, which is too slow for heavy load. It is injected only once, because discarding the
         # unsynced writes takes an unpredictable time.
         loses_power = any(options.get("power") for item in tried for options in item.values())
+        is_mild = name in self.subject.mild_patterns
         if pattern.is_heavy:
             variant = "heavy"
         elif loses_power or pattern.once_for_seconds is not None:
-            variant = "opening" if pattern.afterwards and name in PATTERNS else "short"
+            variant = "opening" if pattern.afterwards and (name in PATTERNS or is_mild) else "short"
         stages = self._possible_stages(workload, pattern)
         items, duration = self._schedule(pattern, variant, stages, rng)
         title = self.describe(name) + (", then a restart" if pattern.is_heavy and stages else "")
         choice = self._choice(workload, variant, rng, duration, title, items)
-        if variant != "heavy" and not self.subject.cases[0].cluster_kind.is_simulated:
+        if variant != "heavy" and not (is_mild or self.subject.cases[0].cluster_kind.is_simulated):
             choice = replace(choice, skips_idle_time=self.subject.may_skip_idle_time)
         if pattern.begins_empty:
             choice = self.subject.with_load(choice, after_first_fault=True)

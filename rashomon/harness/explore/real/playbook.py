@@ -99,6 +99,7 @@ PATTERNS = {
     for name, fields in _PLAYBOOK["patterns"].items()
 }
 OPTIONAL_PATTERNS = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_patterns"].items()}
+MILD_LATENCY = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["mild_latency"].items()}
 (BALLAST_RUN,) = _PLAYBOOK["ballast_run"]
 BALLAST_PATTERNS = [FaultPattern(**fields) for fields in _PLAYBOOK["ballast_run"][BALLAST_RUN]]
 FIRST_OF_THEIR_KIND: Sequence[str] = _PLAYBOOK["first_of_their_kind"]

@@ -139,6 +139,16 @@ patterns:
       - *restart-all
       - *stop-all  # only the last restart of a run shows that the replicas recover from its kind
 
+# A search with the SQL client begins with these patterns, which last their whole time. On one machine, replicas lag too little
+# for most anomalies between them.
+mild_latency:
+  links and then disks are a little slow:
+    faults: {latency: {latency_ms: 25, jitter_ms: 4}}
+    once_for_seconds: 6
+    afterwards:
+      - latency: {latency_ms: 100, jitter_ms: 0, for_seconds: 8}
+      - disk-slow: {target: all, slow_ms: 10, for_seconds: 8}
+
 # The run of `ballast_runs.py`. It has the first pattern that the campaign allows.
 ballast_run:
   restarts with ballast:

@@ -21,7 +21,7 @@ from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice
 from rashomon.harness.explore.real.failed_restart import why_no_restart
-from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, FAULTS_BETWEEN_REPLICAS, Faults
+from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, FAULTS_BETWEEN_REPLICAS, MILD_LATENCY, Faults
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
 from rashomon.harness.history.flow_trials import FLOWS, STEP_FAULTS
 from rashomon.harness.history.operations import TRANSACTION
@@ -85,10 +85,14 @@ class Subject:
         self.require = entry.get("require")
         """The campaign's limits. They apply only to the runs of `as_written`."""
         self.system_options = _stated(first.system)
+        client = self.system.client_interface
+        self.mild_patterns = MILD_LATENCY if client and client.needs_mild_latency else {}
         self.workloads: dict[str, list[dict[str, Any]]] = {}
         """The workloads to run, each with the sets of options that the campaign gives for it."""
         if "workloads" not in entry:
-            self.workloads = {name: [{}] for name in distinct_workloads(self.system)}
+            preferred = client.search_workloads if client else {}
+            self.workloads = {name: list(map(dict, choices)) for name, choices in preferred.items()}
+            self.workloads = self.workloads or {name: [{}] for name in distinct_workloads(self.system)}
         for case in cases if "workloads" in entry else ():
             self.workloads.setdefault(case.workload.name, []).append(stated_options(case.workload))
         stated_flows = self.workloads.pop(FLOWS, [] if "workloads" in entry else [{}])
@@ -372,7 +376,9 @@ class Subject:
         if self.system.explored_faults is not None:
             return fault in self.system.explored_faults
         if fault not in DEFAULT_FAULTS:
-            return False
+            return any(
+                fault in stage for mild in self.mild_patterns.values() for stage in (mild.faults, *mild.afterwards)
+            )
         return fault_traits(fault).category != "message" or self.cases[0].cluster_kind.controls_messages
 
     def can_overlap(self, faults: Sequence[str]) -> bool:

@@ -7,10 +7,11 @@ import logging
 import re
 import shutil
 import subprocess
+from collections import ChainMap
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, Self
 
@@ -95,6 +96,11 @@ class ComposeSystem(ExternalSystem):
     @property
     def client_variables(self) -> Mapping[str, str]:
         return {CLIENT_IMAGE: json.dumps(self.client_image)} if self.client_image else {}
+
+    @cached_property
+    def _service_variables(self) -> Mapping[str, str]:
+        services = Project(self.compose_path, self.description.replicas, self.option_variables).services
+        return dict(ChainMap(*(dict(services[name].environment) for name in self.description.replicas)))
 
     def published_port(self) -> int | None:
         service = self.preview().services.get(self.description.replicas[0], {})

@@ -1,0 +1,169 @@
+"""`rashomon init --client URL`: has an SQL cluster examined, and describes its client."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from rashomon.cli.compose.logins import login_of
+from rashomon.cli.new_system.clients import NewClient, describe_ports
+from rashomon.cli.new_system.replicas import ReplicaSetup
+from rashomon.cli.new_system.templates import as_yaml
+from rashomon.harness.database_url import DatabaseUrl, parse_url
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.values import visible
+from rashomon.harness.runner.choice import runner_for_systems
+from rashomon.harness.systems.compose.file import published_ports
+from rashomon.harness.systems.redact import learn_secrets, redact
+from rashomon.harness.systems.software import require_software
+from rashomon.harness.systems.sql.client import DRIVER_BY_SCHEME
+from rashomon.harness.systems.sql.description import PRIMARY
+from rashomon.harness.text import join_names
+
+if TYPE_CHECKING:
+    from rashomon.examples.sql_survey import SqlSurvey
+
+_MYSQL_URL = "mysql://root@localhost/rashomon"
+URL_BY_CLIENT = {"postgresql": "postgresql://postgres@localhost/postgres", "mariadb": _MYSQL_URL, "galera": _MYSQL_URL}
+"""What the names of built-in clients mean with start lines, which do not create the table of such a client."""
+_PORT_BY_SCHEME = {"postgresql": 5432, "mysql": 3306}
+_VARIABLE_BY_SCHEME = {"postgresql": "PGPASSWORD", "mysql": "MYSQL_PWD"}
+_SESSIONS_BY_SCHEME = {
+    "postgresql": "[SET synchronous_commit = on, SET synchronous_commit = local]",
+    "mysql": "[SET SESSION innodb_lock_wait_timeout = 2]",
+}
+_COMPOSE_SECONDS = 120
+"""Images of databases initialize their data first."""
+
+
+def is_sql_url(client: str) -> bool:
+    return "://" in client or client.startswith("$")
+
+
+def check_url(text: str, is_running: bool) -> None:
+    """Reject what cannot work, before anything is started. Raises `BadInput` or `MissingAbility`."""
+    url = parse_url(text)
+    if url.scheme == "sqlite" or is_running:
+        raise BadInput(
+            "--client URL needs replicas that Rashomon starts. To test a running database, name its URL in a campaign's "
+            "`systems`, or give it to `rashomon isolation`"
+        )
+    require_software([(f"{url.scheme}:// URLs", DRIVER_BY_SCHEME[url.scheme])])
+
+
+def client_from_url(text: str, start: ReplicaSetup, port: int | None) -> NewClient:
+    """Start the cluster, and return the client that fits it. Raises `BadInput` or `ClusterError`."""
+    check_url(text, is_running="addresses" in start.keys)
+    url = parse_url(text)
+    usual_variable = _VARIABLE_BY_SCHEME[url.scheme]
+    password = url.secrets.get("password") or _password_of_service(start, url) or os.environ.get(usual_variable)
+    secrets = {**url.secrets, **({"password": password} if password else {})}
+    learn_secrets(secrets.values())
+    section: dict[str, Any] = {"url": str(replace(url, secrets={}, servers=url.servers[:1]))}
+    keys: dict[str, Any] = {"ready_seconds": _COMPOSE_SECONDS} if start.compose else {}
+    click.echo("Starting the cluster to find out where it takes writes ...")
+    survey = _survey({**start.keys, **keys, "sql": section}, _likely_ports(url, start, port), secrets)
+
+    members = list(filter(None, survey.port_by_replica.values()))
+    section["port"] = (
+        [port or members[0] for port in survey.port_by_replica.values()] if len(set(members)) > 1 else members[0]
+    )
+    has_standbys = len(survey.writers) < len(members)
+    others = [replica for replica, port in survey.port_by_replica.items() if not port]
+    keys |= {"without_clients": others} if others and "run" not in start.keys else {}
+    keys |= {"leader_role": PRIMARY} if has_standbys else {}
+    if survey.has_writable_standbys:
+        section["primary"] = survey.writers[0]
+    client = NewClient("", remarks=[visible(redact(line)) for line in _describe(survey)], is_complete=True)
+    if password:
+        variable = _variable_of_service(start, password)
+        section["password_variable"] = variable or usual_variable
+        client.variables = {usual_variable: password}
+        if not variable and os.environ.get(usual_variable) != password:
+            client.remarks.append(f"Before a run, set the environment variable {usual_variable} to the password.")
+            client.unset_variables = [usual_variable]
+    if (survey.separate and len(members) == 1) or (others and "run" in start.keys):
+        client.missing.append(
+            f"A write to {survey.writers[0]} has not reached {join_names(others)}: add the steps that set up the "
+            "replication, remove the new files, and repeat this command."
+        )
+    client.keys = as_yaml(keys) if keys else ""
+    client.keys += _section_text(section, url.scheme, has_standbys) + _levels_text(survey)
+    client.unserved = others
+    client.workloads = "workloads: list-append\n"
+    return client
+
+
+def _likely_ports(url: DatabaseUrl, start: ReplicaSetup, given: int | None) -> list[int]:
+    named = given or int((url.servers and url.servers[0][1]) or _PORT_BY_SCHEME[url.scheme])
+    services = start.compose.replicas if start.compose else ()
+    inside = [published_ports(service.keys).get(named) for service in services]
+    return [*filter(None, inside), named, _PORT_BY_SCHEME[url.scheme]]
+
+
+def _survey(keys: Mapping[str, Any], likely_ports: list[int], secrets: Mapping[str, str]) -> SqlSurvey:
+    from rashomon.examples.sql_survey import survey_cluster  # unavailable on Windows
+
+    # The paths in a description are relative to its directory.
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=".", prefix="draft-", suffix=".yaml") as draft:
+        draft.write(as_yaml(dict(keys)))
+        draft.flush()
+        name = str(Path(draft.name).resolve())
+        if runner := runner_for_systems([name], [], click.echo):
+            from rashomon.harness.runner.calls import call  # the Docker SDK is slow to import
+
+            return call(runner, survey_cluster, name, likely_ports, secrets)
+        return survey_cluster(name, likely_ports, secrets)
+
+
+def _password_of_service(start: ReplicaSetup, url: DatabaseUrl) -> str:
+    """Return the password that a Compose file sets for the user of the URL, or an empty string."""
+    login = login_of(start.compose.replicas[0], start.compose.project) if start.compose else None
+    return login.password if login and login.user in ("", url.user) else ""
+
+
+def _variable_of_service(start: ReplicaSetup, password: str) -> str:
+    """Return a variable of the replicas' services that has the password, or an empty string."""
+    services = start.compose.replicas if start.compose else ()
+    names = (name for service in services for name, value in service.environment.items() if value == password)
+    return next((name for name in names if "PASS" in name.upper() or "PWD" in name.upper()), "")
+
+
+def _section_text(section: Mapping[str, Any], scheme: str, has_standbys: bool) -> str:
+    lines = "".join(as_yaml({key: value}) for key, value in section.items()).splitlines()
+    if has_standbys:
+        lines.append("# standby_reads: false  # sends read-only transactions only to the primary")
+    lines.append(f"# sessions: {_SESSIONS_BY_SCHEME[scheme]}  # connections begin with these in turn")
+    return "sql:\n" + "".join(f"  {line}\n" for line in lines)
+
+
+def _levels_text(survey: SqlSurvey) -> str:
+    source = (
+        f"what the manual of {survey.product} promises with these settings" if survey.product else "what you require"
+    )
+    return f"levels:  # {source}\n" + "".join(f"  {level}: {promise}\n" for level, promise in survey.levels.items())
+
+
+def _describe(survey: SqlSurvey) -> Iterator[str]:
+    port_by_member = {replica: port for replica, port in survey.port_by_replica.items() if port}
+    ports = list(dict.fromkeys(port_by_member.values()))
+    yield f"{survey.product or 'The database'} listens on {describe_ports(ports if len(ports) > 1 else ports[0])}."
+    standbys = [replica for replica in port_by_member if replica not in survey.writers]
+    if standbys:
+        yield f"Writes go to {join_names(survey.writers)}, and appear on {join_names(standbys)}, where clients only read."
+    elif len(survey.writers) > 1:
+        yield f"{join_names(survey.writers)} all take writes, so the clients spread over them."
+    if survey.has_writable_standbys:
+        yield f"A standby is not read-only, so writes stay with {survey.writers[0]} even after a failover."
+    for replica in survey.separate:
+        yield f"{replica} gets no clients, because the writes have not reached it."
+    for replica, reason in survey.reason_by_excluded.items():
+        yield f"{replica} gets no clients, because it accepts no connection with this URL ({reason})."
+    if not survey.product:
+        yield "The promises of this database are unknown, so most anomalies count as allowed: raise its `levels`."

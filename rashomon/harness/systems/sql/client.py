@@ -1,0 +1,145 @@
+"""The client of a description with an `sql` section."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
+from importlib import import_module
+from typing import Any
+
+from rashomon.faults import timing
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.checkers.isolation.settings import level_of_setting
+from rashomon.harness.files import PACKAGE_DIRECTORY, python_path
+from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.sql_levels import SQL_LEVELS
+from rashomon.harness.systems.client import Client, RequestId
+from rashomon.harness.systems.client_interface import ClientInterface
+from rashomon.harness.systems.redact import learn_secrets
+from rashomon.harness.systems.software import DRIVERS
+from rashomon.harness.systems.sql.description import ALL_LEVELS, SqlDescription, spell_level
+from rashomon.node.protocol import Outcome
+
+_CLASS_BY_SCHEME = {"postgresql": "postgresql_url.py:PostgreSQLSession", "mysql": "mysql_url.py:MySQLSession"}
+DRIVER_BY_SCHEME = {"postgresql": DRIVERS["psycopg"], "mysql": DRIVERS["pymysql"]}
+_MAX_CLIENTS = 20
+"""PostgreSQL accepts 100 connections by default, and a connection outlives its client during a fault."""
+_MAX_RATE = 300
+_SETUP_TIMEOUT_SECONDS = 10.0
+_PAUSE_SECONDS = 0.2
+_MARKER = "rashomon-ready"
+
+
+class DescribedSqlClient(ClientInterface):
+    described_as = "`sql`"
+    client_name = "the SQL client"
+    methods = frozenset(("connect", TRANSACTION, "role", "close"))
+    runs_in_virtual_time = False
+    needs_mild_latency = True
+    search_workloads = {
+        "list-append": [
+            {"keys": 3, "writes_per_key": 8},
+            {"keys": 4, "writes_per_key": 16, "steps": 2},
+            {"keys": 6, "writes_per_key": 32, "steps": 6},
+        ]
+    }
+
+    def __init__(self, section: SqlDescription, has_standbys: bool, levels: Mapping[str, str]) -> None:
+        self.section = section
+        self._levels = levels
+        self._offered = [level for level in SQL_LEVELS if level in map(spell_level, levels)] or SQL_LEVELS[1:]
+        self._has_standbys = has_standbys
+        self._scheme = section.parsed_url.scheme
+        self.drivers = [DRIVER_BY_SCHEME[self._scheme]]
+
+    @property
+    def variables(self) -> Mapping[str, str]:
+        return {"PYTHONPATH": python_path()}
+
+    def problem_of_call(self, function: str, arguments: int) -> str | None:
+        return None
+
+    def fitted_load(self, clients: Mapping[str, Any], replicas: int) -> dict[str, Any]:
+        limits = {"concurrency": _MAX_CLIENTS, "rate_per_second": _MAX_RATE}
+        return {key: limit for key, limit in limits.items() if (clients.get(key) or 0) > limit}
+
+    def _levels_in_use(self, options: Mapping[str, Any]) -> Sequence[str]:
+        return self._offered if options["isolation"] == ALL_LEVELS else [options["isolation"]]
+
+    def workload_defaults(self, options: Mapping[str, Any]) -> Mapping[str, Any]:
+        on_primary = {} if self.section.standby_reads else {"read_replicas": False}
+        return {"sql_levels": list(self._levels_in_use(options)), **on_primary}
+
+    def checker_options(
+        self, options: Mapping[str, Any], workload: Mapping[str, Any]
+    ) -> Mapping[str, Mapping[str, Any]]:
+        standbys = "read" if workload.get("read_replicas") else "unread"
+        requirement = {
+            "default": self._levels_in_use(options)[-1],
+            "levels": {level: level_of_setting(level, self._levels).level for level in SQL_LEVELS},
+            "standbys": standbys if self._has_standbys else "none",
+        }
+        return {"isolation": {"sql": requirement}}
+
+    def statements(self, options: Mapping[str, Any], transaction: Mapping[str, Any]) -> list[str]:
+        settings = self.start_arguments(options)[1]
+        lines: list[str] = import_module("rashomon.systems.sql_statements").script_of(
+            self._scheme, settings, transaction
+        )
+        return lines
+
+    def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+        settings = {**options, **self.section.model_dump(), "has_standbys": self._has_standbys}
+        settings["isolation"] = self._levels_in_use(options)[-1]
+        return str(PACKAGE_DIRECTORY / "systems" / _CLASS_BY_SCHEME[self._scheme]), settings
+
+    def secret_options(self, service_variables: Callable[[], Mapping[str, str]]) -> Mapping[str, Any]:
+        secrets = dict(self.section.parsed_url.secrets)
+        if name := self.section.password_variable:
+            password = service_variables().get(name, os.environ.get(name))
+            if password is None:
+                raise ClusterError(
+                    f"the environment variable {name} is not set: set it to the password of the database"
+                )
+            secrets["password"] = password
+        learn_secrets(secrets.values())
+        return {"secrets": secrets}
+
+    def prepare_cluster(self, replicas: Sequence[str], connect: Callable[[], Client], seconds: float) -> None:
+        """Create the tables on a replica that takes writes, and wait until every replica has them."""
+        deadline = timing.monotonic() + seconds
+        for function, is_enough, problem in (
+            ("create_tables", any, "no replica could create the tables"),
+            ("require_tables", all, "the tables have not reached every replica"),
+        ):
+            error_by_replica: dict[str, str] = {}
+            while not is_enough(_succeeds(connect, replica, function, error_by_replica) for replica in replicas):
+                if timing.monotonic() > deadline:
+                    errors = "; ".join(f"{replica}: {error}" for replica, error in error_by_replica.items())
+                    raise ClusterError(
+                        f"{problem} ({errors}). If the cluster only needs more time, raise `ready_seconds`"
+                    )
+                timing.sleep(_PAUSE_SECONDS)
+
+
+def call(
+    client: Client, replica: str, function: str, argument: Any, seconds: float = _SETUP_TIMEOUT_SECONDS
+) -> Outcome:
+    """Call a method of the client's class on a new connection, and close `client`."""
+    with closing(client):
+        try:
+            client.open(replica, seconds)
+            return client.invoke({"f": function, "key": argument, "value": None}, RequestId("setup", 0))
+        except OSError as error:
+            return Outcome.info(str(error))
+
+
+def _succeeds(connect: Callable[[], Client], replica: str, function: str, error_by_replica: dict[str, str]) -> bool:
+    outcome = call(connect(), replica, function, _MARKER)
+    error_by_replica.pop(replica, None)
+    if outcome.type != "ok":
+        error = OperationError.parse(outcome.error or "")
+        error_by_replica[replica] = error.message or error.name
+    return outcome.type == "ok"

@@ -1,0 +1,102 @@
+"""The schema of the `sql` section, and the options that it adds to a system."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_validator
+
+from rashomon.harness.database_url import DatabaseUrl, parse_url
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.sql_levels import SQL_LEVELS
+from rashomon.harness.systems.system import SystemOptions
+
+ALL_LEVELS = "all"
+PRIMARY = "primary"
+MAX_TABLES = 3
+
+_Port = Annotated[int, Field(ge=1, le=65535)]
+
+
+def spell_level(setting: Any) -> Any:
+    """Accept `REPEATABLE READ`, `repeatable-read` and `repeatable_read`."""
+    return setting.lower().replace("-", " ").replace("_", " ") if isinstance(setting, str) else setting
+
+
+class SqlDescription(BaseModel):
+    """The built-in client for transactions on PostgreSQL, MySQL and compatible databases. `rashomon init --client URL` writes
+    this section.
+    """
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+
+    url: str = Field(
+        description="The protocol, user, database and parameters, as in `postgresql://postgres@localhost:5432/postgres`. Each "
+        "replica takes the place of the host. The URL must not have a password."
+    )
+    port: _Port | list[_Port] | None = Field(
+        default=None,
+        description="The port of all replicas, or a list with that of each. The default is the port in the URL.",
+    )
+    password_variable: str = Field(
+        default="",
+        pattern=r"^([A-Za-z_]\w*)?$",
+        description="The environment variable with the password. With `compose`, the variables of the replicas' services take "
+        "precedence. By default, the password comes from `PGPASSWORD` or `MYSQL_PWD`.",
+    )
+    primary: str = Field(
+        default="",
+        pattern=r"^(n[1-9]\d*)?$",
+        description="The only replica that gets writes, if the standbys are not read-only. By default, `leader_role: primary` "
+        "sends the writes to the replicas that are not read-only.",
+    )
+    standby_reads: bool = Field(default=True, description="Whether read-only transactions also go to the standbys.")
+    sessions: list[str | list[str]] = Field(
+        default=[],
+        description="The statements that a connection runs first. Each entry is a statement or a list of them, and the "
+        "connections use the entries in turn.",
+    )
+
+    @field_validator("url")
+    @classmethod
+    def _is_url_of_server(cls, text: str) -> str:
+        if text.startswith("$"):
+            raise ValueError("write the URL itself, and name the variable with its password in `password_variable`")
+        try:
+            url = parse_url(text, finds_secrets=False)
+        except BadInput as error:
+            raise ValueError(str(error)) from None
+        if url.secrets:
+            raise ValueError(
+                "every run copies this file, so remove the password from the URL, and use `password_variable`"
+            )
+        if url.scheme == "sqlite":
+            raise ValueError("SQLite has no replicas: name its URL in a campaign's `systems` instead")
+        return text
+
+    @property
+    def parsed_url(self) -> DatabaseUrl:
+        return parse_url(self.url)
+
+
+class SqlOptions(SystemOptions):
+    """The options of every system with an `sql` section. By default, each run mixes all variants."""
+
+    isolation: Annotated[Literal[(ALL_LEVELS, *SQL_LEVELS)], BeforeValidator(spell_level)] = ALL_LEVELS  # type: ignore[valid-type]
+    pause_ms: int = Field(default=3, ge=0, le=1000)
+    """The mean pause between the statements of every other transaction. It keeps snapshots open while others commit."""
+    tables: int = Field(default=MAX_TABLES, ge=1, le=MAX_TABLES)
+    lookup: Literal["primary", "secondary", "mixed"] = "mixed"
+    """The index through which a statement finds its row."""
+    upsert: Literal["native", "update-first", "mixed"] = "mixed"
+
+
+def option_fields(stated: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields for the options of `SqlOptions` whose default a description changes."""
+    defaults = SqlOptions.model_validate(
+        {name: stated[name] for name in stated.keys() & SqlOptions.model_fields.keys()}
+    )
+    return {
+        name: (SqlOptions.model_fields[name].rebuild_annotation(), getattr(defaults, name))
+        for name in defaults.model_fields_set
+    }

@@ -1,0 +1,192 @@
+"""The client of a description with an `sql` section. `postgresql_url.py` and `mysql_url.py` add the drivers.
+
+An instance talks to one replica. The harness routes the transactions by the result of `role`.
+"""
+
+from __future__ import annotations
+
+import itertools
+import random
+import time
+from abc import ABC, abstractmethod
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import Any, ClassVar, NamedTuple
+
+from rashomon.harness.database_url import DatabaseUrl, parse_url
+from rashomon.harness.history.sql_levels import level_of_key, level_on_standby
+from rashomon.harness.systems.sql.description import PRIMARY
+from rashomon.systems.sql_products import promises_of
+from rashomon.systems.sql_statements import TABLES, definitions, parse_value, statements_of
+
+_connection_numbers: dict[str, Iterator[int]] = defaultdict(itertools.count)
+
+
+class Rejected(Exception):
+    """The server has responded with an error."""
+
+    def __init__(self, code: int | str, message: str) -> None:
+        super().__init__(f"{message} ({code})")
+        self.code = code
+
+
+class LoginRejected(ConnectionError):
+    """The server does not accept the user, the password or the database."""
+
+
+class SessionRejected(ConnectionError):
+    """The server does not accept a statement of `sessions`."""
+
+
+class RolledBack(Exception):
+    """The transaction certainly had no effect."""
+
+
+class StatementResult(NamedTuple):
+    matched_rows: int
+    rows: Sequence[Sequence[Any]]
+
+
+class SqlSession(ABC):
+    not_done = RolledBack
+    options: dict[str, Any]
+    default_port: ClassVar[int]
+    rollback_codes: ClassVar[tuple[int | str, ...]]
+    """The errors of `COMMIT` after which the transaction is certainly rolled back."""
+    read_only_query: ClassVar[str]
+
+    @abstractmethod
+    def open(self, url: DatabaseUrl, timeout: float) -> None:
+        """Connect to the only server of the URL. Raises `LoginRejected`, or another `OSError`."""
+
+    @abstractmethod
+    def execute(self, statement: str) -> StatementResult:
+        """Raises `Rejected`, or an `OSError` if the server has not responded."""
+
+    @abstractmethod
+    def begin(self, level: str, is_read_only: bool) -> None: ...
+
+    @abstractmethod
+    def close(self) -> None: ...
+
+    def create_database(self) -> None:  # noqa: B027
+        """Create the database of the URL, if a connection is possible without it."""
+
+    def connect(self, host: str, timeout: float) -> None:
+        self.host = host
+        url = parse_url(self.options["url"], finds_secrets=False)
+        self.scheme = url.scheme
+        port = self.options["port"] or (url.servers and url.servers[0][1]) or self.default_port
+        port = port[int(host[1:]) - 1] if isinstance(port, list) else port
+        parameters = {name: value for name, value in url.parameters.items() if name not in ("host", "port")}
+        self.open(
+            replace(url, servers=((host, str(port)),), parameters=parameters, secrets=self.options["secrets"]), timeout
+        )
+        self._has_run_session = False
+
+    def _run_session(self) -> None:
+        """Run an entry of `sessions`, unless this connection has done so. A connection that only asks for a role gets none."""
+        sessions = self.options["sessions"]
+        if self._has_run_session or not sessions:
+            return
+        entry = sessions[next(_connection_numbers[self.host]) % len(sessions)]
+        for statement in [entry] if isinstance(entry, str) else entry:
+            try:
+                self.execute(statement)
+            except Rejected as error:
+                raise SessionRejected(f"`{statement}` in `sessions` has failed: {error}") from None
+        self._has_run_session = True
+
+    def role(self) -> str:
+        is_read_only = str(self.execute(self.read_only_query).rows[0][0]).lower() in ("on", "1")
+        return "standby" if is_read_only or self.options["primary"] not in ("", self.host) else PRIMARY
+
+    def transaction(self, steps: Iterable[list[Any]]) -> list[list[Any]]:
+        self._run_session()
+        remaining = iter(steps)
+        first = list(itertools.islice(remaining, 1))
+        level = next((level_of_key(key or "") for _, key, _ in first), "") or self.options["isolation"]
+        pause_seconds = random.choice((0, self.options["pause_ms"] / 1000))
+        # A role can change while the connection lasts, and MySQL's `read_only` does not stop root from writing.
+        is_standby = self.options["has_standbys"] and self.role() != PRIMARY
+        is_committing = False
+        try:
+            self.begin(level_on_standby(level) if is_standby else level, is_standby)
+            done = []
+            for position, step in enumerate(itertools.chain(first, remaining)):
+                done.append([step[0], step[1], self._perform(position, step)])
+                time.sleep(random.uniform(0, 2 * pause_seconds))
+            is_committing = True
+            self.execute("COMMIT")
+            return done
+        except InterruptedError:  # from `steps`
+            self.execute("ROLLBACK")
+            raise
+        except Rejected as error:
+            if is_committing and error.code not in self.rollback_codes:
+                raise
+            self.execute("ROLLBACK")  # after a lock timeout, MySQL keeps the earlier statements
+            raise RolledBack(str(error)) from None
+
+    def _perform(self, position: int, step: Sequence[Any]) -> Any:
+        statement, *fallback = statements_of(self.scheme, self.options, position, step)
+        response = self.execute(statement)
+        if step[0] == "r":
+            if len(response.rows) > 1:  # as a value, this is an anomaly that the checker reports
+                return [element for (text,) in response.rows for element in _as_list(parse_value(text))]
+            return parse_value(response.rows[0][0]) if response.rows else None
+        if step[0] == "find":
+            return sorted(key for (key,) in response.rows)
+        if step[0] == "delete":
+            return response.matched_rows > 0
+        if fallback and not response.matched_rows:
+            self.execute(fallback[0])  # if another transaction has inserted the row meanwhile, this one is rolled back
+        return None
+
+    # The harness calls the following methods like operations, so they get a key.
+
+    def current_role(self, _key: str) -> str:
+        return self.role()
+
+    def create_tables(self, marker: str) -> None:
+        """Create the tables, and then a row with the key `marker`."""
+        if self.role() != PRIMARY:
+            raise RolledBack("it is a standby")
+        self.create_database()
+        for statement in definitions(self.scheme):
+            self.execute(statement)
+        if not self._has_row(marker):
+            self.execute(f"INSERT INTO {TABLES[0]} (id, sk) VALUES ('{marker}', '{marker}')")
+
+    def require_tables(self, marker: str) -> None:
+        if not self._has_row(marker):
+            raise RolledBack("it lacks the first row")
+
+    def _has_row(self, key: str) -> bool:
+        return bool(self.execute(f"SELECT id FROM {TABLES[0]} WHERE id = '{key}'").rows)
+
+    def promises(self, writers: str) -> tuple[str, dict[str, str]]:
+        """Return the name of the product, and what it promises at each level that it offers to `one` or `several` writers."""
+        product, levels = promises_of(self.scheme, self._value_of, has_several_writers=writers == "several")
+        return product, {level: promise for level, promise in levels.items() if self._offers(level)}
+
+    def _value_of(self, expression: str) -> str:
+        try:
+            return str(self.execute(f"SELECT {expression}").rows[0][0])
+        except Rejected:
+            return ""
+
+    def _offers(self, level: str) -> bool:
+        try:
+            self.begin(level, is_read_only=False)
+            self.execute(f"UPDATE {TABLES[0]} SET sk = id WHERE id = ''")
+        except Rejected:
+            return False
+        finally:
+            self.execute("ROLLBACK")
+        return True
+
+
+def _as_list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else [value]

@@ -1,0 +1,38 @@
+"""The table of an SQL cluster's isolation levels."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from rashomon.analysis.isolation import LevelTable, Setting
+from rashomon.harness.report.fault_kinds import NO_FAULT
+from rashomon.harness.report.run_directory import RunDirectory
+from rashomon.harness.run_result import RunResult
+from tests.support.sql_histories import APPEND, checked, lost_update, one_by_one
+
+SETTING = Setting("read committed", False)
+
+
+def table_of(*histories, verdict="valid"):
+    table = LevelTable()
+    for number, history in enumerate(histories):
+        path = Path(f"run-{number}")
+        table.add(RunDirectory(path, RunResult(path, verdict=verdict, checks=[checked(history)]), events=history))
+    return table
+
+
+def serial(count):
+    return one_by_one(*(("n1", [[APPEND, f"x{number}@rc", 1]]) for number in range(count)))
+
+
+def test_a_level_holds_only_with_enough_transactions_in_a_run_with_a_verdict():
+    assert table_of(serial(50)).cell(SETTING, NO_FAULT).held == ["strict-serializable"]
+    assert table_of(serial(5)).cell(SETTING, NO_FAULT).held == []
+    assert table_of(serial(50), verdict="unknown").cell(SETTING, NO_FAULT).held == []
+    assert table_of(serial(50)).cell(SETTING, "crash").held == []
+
+
+def test_an_anomaly_of_one_run_limits_what_another_has_shown():
+    table = table_of(serial(50), lost_update("x@rc"))
+    assert list(table.sentences()) == ["At read committed, strong-causal held (seen: lost update)."]
+    assert [anomaly.name for anomaly in table.allowed] == ["lost update"]

@@ -1,0 +1,78 @@
+"""PostgreSQL with a standby, described by its URL."""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.sql_histories import LEVELS
+from tests.support.trial import Trial
+from tests.support.wired import require_networks
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+
+PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
+URL = "postgresql://postgres@localhost:5433/postgres"
+AS_USER = f"runuser -u postgres -- {PROGRAMS}"
+LINES = [
+    "install -d -o postgres data",
+    f"{AS_USER}/initdb -D data/1 -A trust --no-sync",
+    {"run": f"{AS_USER}/postgres -D data/1 -p 5433 -k ''", "ports": [5433]},
+    f"{AS_USER}/pg_basebackup -h localhost -p 5433 -D data/2 -R -c fast --no-sync",
+    {"run": f"{AS_USER}/postgres -D data/2 -p 5434 -k ''", "ports": [5434]},
+]
+
+
+@pytest.fixture
+def trial(tmp_path):
+    require_networks()
+    pytest.importorskip("psycopg")
+    if PROGRAMS is None or os.geteuid() != 0:
+        pytest.skip("needs PostgreSQL, and root")
+    trial = Trial(tmp_path)
+    with tempfile.TemporaryDirectory(dir="/tmp") as project:  # the user `postgres` cannot enter `tmp_path`
+        trial.place = Path(project)
+        trial.place.chmod(0o755)
+        yield trial
+
+
+def init(trial, url):
+    (trial.place / "start.txt").write_text(
+        "".join(f"{line if isinstance(line, str) else line['run']}\n" for line in LINES)
+    )
+    return trial.run("init", "start.txt", "--name", "store", "--client", url)
+
+
+@pytest.mark.every_commit
+def test_a_short_search_tells_the_primary_from_its_standby(trial):
+    sql = {"url": URL, "port": [5433, 5434]}
+    description = {"start": LINES, "leader_role": "primary", "sql": sql, "levels": LEVELS}
+    (trial.place / "store.yaml").write_text(json.dumps(description))
+    (trial.place / "short.yaml").write_text("systems: store.yaml\nduration_seconds: 8\n")
+    code, output = trial.run("explore", "short.yaml", "--runs", "1", "--jobs", "1")
+    output = " ".join(output.split())
+    assert code == 0, output
+    assert "At serializable, strict-serializable held." in output
+    assert "stale read" in output.partition("At serializable with reads on standbys")[2]
+    page = Path(trial.place, output.rpartition("analysis: ")[2]).read_text()
+    assert "BEGIN ISOLATION LEVEL REPEATABLE READ;" in page and " on n2\n" in page
+
+
+def test_init_finds_the_ports_the_primary_and_the_promises(trial):
+    code, output = init(trial, URL.replace("postgres@", "postgres:hunter2@"))
+    text = (trial.place / "store.yaml").read_text()
+    assert code == 0 and "hunter2" not in text + output and "export PGPASSWORD=..." in output
+    keys = yaml.safe_load(text)
+    assert (keys["leader_role"], keys["sql"]["port"], keys["levels"]) == ("primary", [5433, 5434], LEVELS)
+    assert keys["data_paths"] == ["data"] and "failed_restart" not in keys
+
+
+def test_init_explains_a_rejected_login(trial):
+    code, output = init(trial, URL.replace("postgres@", "nobody@"))
+    assert code and 'cannot log in: role "nobody" does not exist' in " ".join(output.split())
+    assert not (trial.place / "store.yaml").exists()

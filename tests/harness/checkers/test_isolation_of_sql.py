@@ -1,0 +1,52 @@
+"""The `isolation` checker on the run of an SQL cluster, whose levels and standbys are checked on their own."""
+
+from __future__ import annotations
+
+from tests.support.sql_histories import APPEND, READ, checked, lost_update, one_by_one, with_standby_anomaly
+
+
+def anomalies(findings):
+    return [finding.anomaly for finding in findings]
+
+
+def test_an_anomaly_is_a_finding_only_at_a_level_that_forbids_it():
+    weak = checked(lost_update("x@rc"))
+    assert weak.verdict == "valid" and "lost update" in anomalies(weak.allowed)
+    strong = checked(lost_update("x@rr"))
+    assert strong.verdict == "violation" and anomalies(strong.findings) == ["lost update"]
+    assert strong.findings[0].sentence.endswith("The level was repeatable read.")
+
+
+def test_the_level_of_a_campaign_replaces_the_promises():
+    assert checked(lost_update("x@rc"), level="snapshot-isolation").verdict == "violation"
+
+
+def test_reads_on_a_standby_are_checked_at_the_level_at_which_they_ran():
+    result = checked(with_standby_anomaly("n2"), standbys="read")
+    assert result.verdict == "valid" and "write skew" in anomalies(result.allowed)
+    on_primary, with_standbys = result.statistics["parts"]
+    assert (on_primary["strongest"], on_primary["required"]) == (["strict-serializable"], "serializable")
+    assert with_standbys["has_standby_reads"] and with_standbys["required"] == "snapshot-isolation"
+
+
+def test_the_same_reads_on_the_primary_are_a_violation():
+    assert checked(with_standby_anomaly("n1"), standbys="read").verdict == "violation"
+    assert checked(with_standby_anomaly("n2"), standbys="none").verdict == "violation"
+
+
+def test_a_worse_anomaly_hides_neither_a_lost_update_nor_a_stale_read():
+    history = one_by_one(
+        ("n1", [[APPEND, "x@rr", 1], [APPEND, "y@rr", 1]]),
+        ("n2", [[READ, "x@rr", None], [APPEND, "x@rr", 2], [READ, "y@rr", None], [READ, "y@rr", [1]]]),
+        ("n1", [[READ, "x@rr", [1, 2]]]),
+    )
+    result = checked(history, levels={"repeatable read": "read-committed"})
+    assert result.verdict == "valid"
+    assert {"read changed", "lost update", "stale read"} <= set(anomalies(result.allowed))
+    assert all(history[shown["index"]]["type"] == "invoke" for found in result.allowed for shown in found.operations)
+
+
+def test_a_serial_history_has_no_anomaly():
+    history = one_by_one(("n1", [[APPEND, "x@rr", 1]]), ("n2", [[READ, "x@rr", [1]], [APPEND, "x@rr", 2]]))
+    result = checked(history)
+    assert (result.verdict, result.allowed) == ("valid", [])
