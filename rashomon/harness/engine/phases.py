@@ -335,10 +335,12 @@ class Phases:
 
     def _settle_stall(self, healed_at: int, pings: LinkPings) -> bool:
         """Return True if a full queue explains the stall, and otherwise record the stall."""
+        # The drain of a queue must not count as a late recovery.
+        doubt = self._doubt_about_stall(healed_at + round(self._spec.recovery_seconds * 1e9 / 2), pings)
         if self._was_queue_full():
             self.stalled_since = None
             return True
-        self._record_stall(healed_at, pings)
+        self._record_stall(doubt, pings)
         return False
 
     def _was_queue_full(self) -> bool:
@@ -355,11 +357,10 @@ class Phases:
         self._history.note("the queue was full: it took elements again after it had been drained")
         return True
 
-    def _record_stall(self, healed_at: int, pings: LinkPings) -> None:
+    def _record_stall(self, doubt: str | None, pings: LinkPings) -> None:
         """Record in the history that no operation succeeded in time after healing. Call this after the clients have
         stopped.
         """
-        doubt = self._doubt_about_stall(healed_at + round(self._spec.recovery_seconds * 1e9 / 2), pings)
         parts = [self._stall_sentence, self.clients.outcomes.most_common_error()]
         if doubt is None:
             parts.append(f"the harness's own pings took {pings.slowest_seconds * 1000:.0f} ms at most")
