@@ -17,7 +17,7 @@ DESCRIPTION = f"""
 run: exec {sys.executable} {__file__} $ME
 http:
   port: 8000
-  refused: [409]
+  refused: [{{status: 409}}]
   operations:
     read: {{request: "GET /kv/{{key}}", result: ""}}
     write: {{request: "PUT /kv/{{key}}", body: "{{value}}"}}

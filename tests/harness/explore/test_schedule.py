@@ -90,7 +90,7 @@ def test_a_finding_is_not_reduced_while_a_planned_run_may_fill_a_cell(tmp_path, 
     ]
     valid = replace(VALID, guarantees=RunGuarantees(names=["writes are kept"], tests=tests))
     lost = violation(damage("lost write", "pause"))
-    done = play(search, lambda case: lost if "pause" in case.allowed_faults else valid, 24)
+    done = play(search, lambda case: lost if "pause" in case.allowed_faults else valid, 28)
     assert search.state.findings[0].is_repeated
     assert any(trial.purpose == "reduction" for trial, _ in done) == is_reduced
 

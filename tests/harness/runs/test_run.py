@@ -127,6 +127,7 @@ def test_a_run_from_set_up_to_results(tmp_path: Path) -> None:
     assert results["operations"]["ok"] > 0
     assert set(results["operations"]["by_function"]) == {"read", "write", "cas"}
     assert set(results["seconds"]) == set(SECONDS)
+    assert results["seconds"].pop("formation") is None  # only external systems have to form
     assert all(seconds >= 0 for seconds in results["seconds"].values())
     assert read_spec(tmp_path / "run").model_copy(update={"code": {}}) == spec
     ((run_id, seed),) = cluster.runs
