@@ -25,7 +25,7 @@ from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.death import first_error_of, last_line
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.redact import redact
-from rashomon.harness.systems.start_lines.lines import FailedRestart, replica_lines
+from rashomon.harness.systems.start_lines.lines import FailedRestart, constant_words, replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.text import shorten
 from rashomon.node.machine import Operation
@@ -248,10 +248,13 @@ class _TrialCluster:
             time.sleep(_PAUSE_SECONDS)
 
     def _logged_error(self, replica: str, log_sizes: dict[str, int]) -> str:
-        with self.cluster.host.log_file(replica).open("rb") as file:
-            file.seek(log_sizes.get(replica, 0))
-            log = redact(file.read().decode("utf-8", "replace"))
-        return first_error_of(log) or last_line(log)
+        """Return the error of the latest start. One that an earlier start has logged too may be harmless."""
+        content = self.cluster.host.log_file(replica).read_bytes()
+        size = log_sizes.get(replica, 0)
+        earlier, log = (redact(part.decode("utf-8", "replace")) for part in (content[:size], content[size:]))
+        usual = set(map(constant_words, earlier.splitlines()))
+        new = "\n".join(line for line in log.splitlines() if constant_words(line) not in usual)
+        return first_error_of(new) or last_line(new) or first_error_of(log) or last_line(log)
 
     def _probe(self) -> _Service:
         """Send a write to each replica with clients, and let each read one that has succeeded. A queue gets no reads."""

@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from rashomon.faults import timing
-from rashomon.harness.clusters.executables.listening_ports import read_listeners
+from rashomon.harness.clusters.executables.listening_ports import read_listeners, read_unix_listeners
 from rashomon.harness.clusters.replica_processes import descendants, holders_of_sockets, is_program, programs_of
 
 _LAUNCHER_SECONDS = 1.0
@@ -64,8 +64,14 @@ class CleanStop:
         self._signal(set(programs).difference(self._launchers))
 
     def _servers(self) -> list[int]:
-        inodes = {listener.inode for listener in read_listeners(self._supervisor, ("tcp",))}
-        return holders_of_sockets(list(filter(is_program, descendants(self._supervisor))), inodes)
+        """Return the processes that listen. Below each program, TCP counts first, because a launcher may have other sockets."""
+        tcp, udp = ({socket.inode for socket in read_listeners(self._supervisor, (name,))} for name in ("tcp", "udp"))
+        others = udp | read_unix_listeners(self._supervisor)
+        servers: list[int] = []
+        for program in programs_of(self._supervisor):
+            family = list(filter(is_program, [program, *descendants(program)]))
+            servers += holders_of_sockets(family, tcp) or holders_of_sockets(family, others)
+        return servers
 
     def _signal(self, pids: Iterable[int]) -> None:
         for pid in set(pids) - self._signalled:

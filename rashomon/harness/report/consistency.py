@@ -283,7 +283,7 @@ class TableBuilder:
             if rule.name in self._doubts and rule.applies_to(test.guarantee, kind):
                 return _open_cell(kind, "unknown", rule.explain(), run)
         if missing := self._leader_hits.missing(test.guarantee, kind):
-            targets = "the leader" if missing == [LEADER] else ", ".join(missing)
+            targets = "the leader" if missing == [LEADER] else f"each of {join_names(missing)}"
             return _open_cell(kind, "not tested", LEADER_HIT.explain(f"no conclusive run has hit {targets}"))
         return self._held_cell(test, run)
 

@@ -245,7 +245,7 @@ LEADER_HIT = HeldRule(
     kinds=(NETWORK, PAUSE, CRASH),
     scope="schedule",
     requirement="On real replicas of an external system, some conclusive run cut the leader off from a majority, paused "
-    "it, or killed it. If the leader is unknown, that applies to each replica that takes writes.",
+    "it, or killed it. If the leader is unknown, one run did that to each replica that takes writes.",
     problem="The leader may have been spared",
     advice="Let a search run longer, or add a `partition` with `shape: isolate`, a `pause` or a `kill` with that `target`",
 )
@@ -282,24 +282,25 @@ RULE_BY_NAME = {rule.name: rule for rule in RULES}
 
 
 class LeaderHits:
-    """Evaluates `LEADER_HIT`, for which several runs of a system may supply the evidence."""
+    """Evaluates `LEADER_HIT` for a system. One run must hit all possible leaders, because each cluster elects its own."""
 
     def __init__(self) -> None:
         self._alternatives: set[frozenset[str]] = set()
-        self._hits_by_cell: dict[tuple[str, str], set[str]] = {}
+        self._hits_by_cell: dict[tuple[str, str], list[set[str]]] = {}
 
     def add(self, run: RunGuarantees) -> None:
         if run.leaders:
             self._alternatives.add(frozenset(run.leaders))
         for guarantee in run.names:
             for kind in run.passed_kinds(guarantee):
-                self._hits_by_cell.setdefault((guarantee, kind), set()).update(run.hits.get(kind, ()))
+                self._hits_by_cell.setdefault((guarantee, kind), []).append(set(run.hits.get(kind, ())))
 
     def missing(self, guarantee: str, kind: str) -> list[str]:
         """Return the targets that a cell still needs."""
-        hits = self._hits_by_cell.get((guarantee, kind), set())
         alternatives = self._alternatives if LEADER_HIT.applies_to(guarantee, kind) else ()
-        return min(sorted(sorted(leaders - hits) for leaders in alternatives), key=len, default=[])
+        if any(leaders <= hits for leaders in alternatives for hits in self._hits_by_cell.get((guarantee, kind), ())):
+            return []
+        return min(sorted(map(sorted, alternatives)), key=len, default=[])
 
 
 def explain_shortfall(guarantees: RunGuarantees, guarantee: str, kind: str) -> str:

@@ -63,6 +63,8 @@ _FINAL_TRACE = re.compile(
     re.MULTILINE | re.VERBOSE,
 )
 """Matches the stack trace with which a Java program announces its exit."""
+_MAX_LINES_OF_EXIT = 40
+"""If more lines follow such a trace, only a part of the program has shut down."""
 _SURVIVED_TRACE = re.compile(
     r"""
     ^(?: Exception[ ](?:in[ ]thread|ignored|occurred).* \nTraceback.* (?:\n[ \t].*)+ \n.* (?:\n-+$)?  # Python
@@ -177,8 +179,9 @@ def _without_other_traces(log: str) -> str:
     """Return a log without blank lines, and without the stack traces that would hide the error that ended its process."""
     text = "\n".join(line for line in ANSI_COLOR.sub("", log).splitlines() if line.strip())
     text = _CONTINUED_ERROR.sub(r"\1 ", text)
-    if final := list(_FINAL_TRACE.finditer(text)):
-        return text[: final[-1].end()]
+    for final in list(_FINAL_TRACE.finditer(text))[-1:]:
+        if len(re.findall(r"\n\S", text[final.end() :])) <= _MAX_LINES_OF_EXIT:
+            return text[: final.end()]
     rest = [line for line in _SURVIVED_TRACE.sub("", text).splitlines() if line]
     ends_with_error = rest and (_ERROR.search(rest[-1]) or _POSSIBLE_ERROR.search(rest[-1]) or rest[-1][0].isspace())
     return "\n".join(rest) if ends_with_error else text
@@ -193,7 +196,7 @@ class QuotedError(NamedTuple):
 def quoted_error(description: str) -> QuotedError:
     """Return the error in the description of an exit. Its line is empty if the description quotes no log."""
     lines = description.partition(_LAST_OUTPUT)[2].partition("\n")[0].removesuffix(".").split(" / ")
-    if end := next((number for number, line in enumerate(lines) if line.startswith("..")), 0):
+    if end := next((number for number, line in enumerate(lines) if line in ("...", "..")), 0):
         calls = (frame.removeprefix("at ").partition(" ")[0] for frame in lines[1:end])
         return QuotedError(lines[0], [call.rpartition("(")[0] or call for call in calls])
     patterns = (_FINAL_ERROR, _ERROR, _POSSIBLE_ERROR)

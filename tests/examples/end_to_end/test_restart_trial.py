@@ -58,3 +58,9 @@ def test_replicas_start_together_only_if_their_order_does_not_matter(
 ) -> None:
     monkeypatch.setattr(restart_trial, "_MIN_GAIN_SECONDS", 0)
     assert tried(tmp_path, "8001 one", second)[1].start_together == can_start_together
+
+
+@pytest.mark.long
+def test_an_error_that_every_start_logs_is_not_that_of_the_restart(tmp_path: Path) -> None:
+    _, description = tried(tmp_path, "8001 one --bootstrap $(echo error: no plugin >&2)")
+    assert description.failed_restart and "cannot bootstrap" in description.failed_restart.error

@@ -11,6 +11,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.subject import make_subjects
 from rashomon.harness.report.consistency import TableBuilder
 from rashomon.harness.run_result import Damage
+from rashomon.harness.systems.start_lines.lines import FailedRestart
 from tests.support.start_lines import describe_operated_store
 
 
@@ -43,3 +44,13 @@ def test_the_cells_of_those_faults_are_unknown() -> None:
     )
     table = builder.build()
     assert table and [cell.state for cell in table.rows[0].cells] == ["violated", "not tested", "unknown"]
+
+
+@pytest.mark.parametrize(
+    ("error", "same"),
+    [("12:00 no lock", "13:05 no lock"), ("lock", "lock"), ("E503", "code E503"), ("сбой 1", "сбой 2")],
+)
+def test_only_the_same_error_is_known(error: str, same: str) -> None:
+    failure = FailedRestart(after=["kill"], target="one", exits=True, error=error)
+    assert failure.is_in(f"starting\n{same}\n")
+    assert not failure.is_in("panic: bad block")

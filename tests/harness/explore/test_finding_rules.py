@@ -135,6 +135,7 @@ def test_an_unlisted_anomaly_of_transactions_violates_isolation():
         (LOSS, damage("lost write")),
         (damage("lost write"), with_cause(damage("lost write"))),
         (BEHIND, damage("replica behind", "crash")),
+        tuple(damage("replica crashed", "crash", cause=f"failed start: EOF{place}") for place in ("", " @ load")),
     ],
 )
 def test_the_same_finding(first, second):
@@ -156,6 +157,7 @@ def test_the_same_finding(first, second):
         (with_cause(LOSS), with_cause(STALE)),
         (with_cause(STALE), with_cause(BEHIND)),
         tuple(damage("replica crashed", "crash", cause=f"failed start: {error}") for error in ("bad log", "no file")),
+        tuple(damage("replica crashed", "crash", cause=f"failed start: EOF @ {place}") for place in ("load", "apply")),
         (damage("lost write"), with_cause(LOSS)),
         (BEHIND, damage("replica crashed", "network")),
     ],

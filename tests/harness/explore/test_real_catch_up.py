@@ -105,7 +105,7 @@ def test_the_search_aims_at_the_only_replica_that_takes_writes(tmp_path):
 def test_if_all_replicas_take_writes_each_is_hit_before_a_cell_holds(tmp_path):
     search = search_of(describe(tmp_path, "read write", leader=""))
     play(search, always_held("n1", "n2", "n3"), 1)
-    assert "no conclusive run has hit n1, n2, n3" in recovery_cells(search)["network"].reason
+    assert "no conclusive run has hit each of n1, n2 and n3" in recovery_cells(search)["network"].reason
     added = [case for case in openings(search, always_held("n1", "n2", "n3")) if "in turn" in case.case]
     assert [planned_kinds(case) for case in added] == [["network"], ["pause"]]
     assert {recovery_cells(search)[kind].state for kind in ("network", "pause", "crash")} == {"held"}

@@ -7,8 +7,11 @@ from dataclasses import replace
 import pytest
 
 from rashomon.harness.engine.scenario import planned_injections
+from rashomon.harness.explore.real.outcomes import lacks_failover
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.stages import single_stages
+from rashomon.harness.history.faults import find_injections
+from rashomon.harness.history.operations import pair_events
 from rashomon.harness.report.fault_kinds import planned_kinds
 from tests.harness.explore.test_real_search import (  # noqa: F401
     POSSIBLE_PATTERNS,
@@ -18,6 +21,7 @@ from tests.harness.explore.test_real_search import (  # noqa: F401
     search_of,
 )
 from tests.support.search_runs import damage, violation
+from tests.support.staged_runs import ALL, Run
 
 pytestmark = pytest.mark.slow
 
@@ -125,3 +129,36 @@ def test_without_a_failover_in_the_first_run_the_leader_is_isolated_once_for_muc
     trials = first_pass(search, lambda trial: replace(VALID, lacks_failover=True))
     isolations = [trial.choice.named_faults[0][1] for trial in trials if trial.words == "the leader is isolated"]
     assert [(options["for_seconds"], len(options["at_seconds"])) for options in isolations] == [(26, 1), (75, 1)]
+
+
+@pytest.mark.parametrize(
+    ("targets", "writer", "is_lacking"), [(["n1"], "n1", True), (["n1"], "n2", False), (ALL, "n1", False)]
+)
+def test_only_a_write_to_another_replica_during_the_outage_is_a_failover(targets, writer, is_lacking):
+    run = Run()
+    run.inject("partition", targets)
+    run.send("write", "a", 1, replica=writer)
+    run.send("write", "a", 2, replica="n3", outcome="info")
+    run.heal()
+    run.send("write", "a", 3, replica="n2")
+    assert lacks_failover(find_injections(run.events), pair_events(run.events).operations, ALL) == is_lacking
+
+
+def test_a_slow_failover_is_learned_from_the_long_isolation(tmp_path):
+    def outcome_of(trial):
+        if trial.words != "the leader is isolated":
+            return replace(VALID, failover_seconds=0.5)
+        return (
+            replace(VALID, failover_seconds=40.0) if trial.choice.seconds > 75 else replace(VALID, lacks_failover=True)
+        )
+
+    search = search_of(describe(tmp_path))
+    first_pass(search, outcome_of)
+    assert search.plans[0].learned.failover_seconds == 40
+
+
+def test_if_the_leader_is_unknown_the_slowest_failover_of_the_opening_counts(tmp_path):
+    seconds_by_pattern = {"the leader is paused": 5.0, "all are restarted": 20.0}
+    search = search_of(describe(tmp_path, "read write", leader=""))
+    first_pass(search, lambda trial: replace(VALID, failover_seconds=seconds_by_pattern.get(trial.words, 0.1)))
+    assert search.plans[0].learned.failover_seconds == 5

@@ -190,6 +190,7 @@ def cause_of_failed_start(log, replica):
         ("Mon Jan  4 23:59:59 2027 n1: bad record", "Tue Feb  2 00:00:01 2027 n2: bad record", True),
         ("loading the snapshot\nKeyError: 'x'", "replaying\nKeyError: 'y'", True),
         ("cannot open the files of an earlier start", "cannot open the files of a newer version", False),
+        ("starting\n../src/log.c:9: error: bad checksum", "starting\n../src/log.c:9: error: no manifest", False),
         ("ERROR: bad checksum\nexiting", "ERROR: no manifest\nexiting", False),
         ('{"level":"fatal","msg":"bad checksum"}', '{"level":"fatal","msg":"no manifest"}', False),
         ('level=fatal msg="bad checksum"', 'level=fatal msg="no manifest"', False),
@@ -252,6 +253,11 @@ def test_the_cause_of_a_failed_start_is_the_root_of_the_error_that_ended_the_pro
     (cause,) = {cause_of_failed_start(log, "n1") for log in same}
     assert words in cause
     assert cause_of_failed_start(different, "n1") != cause
+
+
+def test_a_shutdown_that_the_process_has_survived_hides_no_later_error():
+    log = f"ERROR Exception causing shutdown of a connection\n{OTHER_THREAD}" + 50 * "INFO serving\n"
+    assert "bad epoch" in cause_of_failed_start(f"{log}ERROR: bad epoch", "n1")
 
 
 def test_the_error_of_a_background_thread_is_quoted_if_there_is_no_other():

@@ -107,8 +107,8 @@ def test_an_unknown_leader_takes_a_fault_of_each_replica_that_takes_writes(tmp_p
     first, second = (
         cut_off(replica, None, ["n1", "n3"], **described(tmp_path)).guarantees() for replica in ("n1", "n3")
     )
-    assert "no conclusive run has hit n3)" in network_cell(first).reason
-    assert network_cell(first, second).state == "held"
+    assert "no conclusive run has hit each of n1 and n3)" in network_cell(first, second).reason  # two elections
+    assert network_cell(replace(first, hits={"network": ["n1", "n3"]})).state == "held"
 
 
 def test_overlapping_kills_can_stop_all_replicas():

@@ -48,6 +48,14 @@ def read_listeners(process: int | str = "self", protocols: tuple[str, ...] = ("t
     return [listener for listener in listeners if listener.address != _DOCKER_DNS and listener.port != ECHO_PORT]
 
 
+def read_unix_listeners(process: int) -> set[int]:
+    """Return the inodes of the listening Unix sockets in the network namespace of a process."""
+    with suppress(OSError):
+        table = Path(f"/proc/{process}/net/unix").read_text(errors="replace")
+        return set(map(int, re.findall(r"^\w+: \w+ \w+ 00010000 \w+ \w+ +(\d+)", table, re.MULTILINE)))
+    return set()
+
+
 def _has_own_network(process: int | str) -> bool:
     try:
         return not Path(f"/proc/{process}/ns/net").samefile("/proc/self/ns/net")

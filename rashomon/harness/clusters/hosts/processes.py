@@ -50,9 +50,7 @@ class Processes(Host):
         self._stops: dict[str, CleanStop] = {}
         self._log_by_replica: dict[str, Path] = {}
         self._log_offsets: dict[str, int] = {}
-        """Where the log of each replica's current start begins, if earlier starts have received injected disk errors.
-        Their messages would make a later crash look as if this machine's disk were full.
-        """
+        """Where the log of each replica's current start begins. The errors of earlier starts do not explain its exit."""
 
     def open(self) -> None:
         self._children.open()
@@ -91,8 +89,8 @@ class Processes(Host):
         self._disks.archive_files(place.replica, programs)
         if Interception.POINTS in system.interceptions.get(place.replica, Interception(0)):
             self._disks.watch_first_start(place.replica)
-        if self._disks.calls(place.replica).errors:
-            self._log_offsets[place.replica] = self._children.log_path(place.replica).stat().st_size
+        log = self._children.log_path(place.replica)
+        self._log_offsets[place.replica] = log.stat().st_size if log.exists() else 0
         self._spawn(place.replica, place.replica, programs)
 
     def _programs_at(self, place: Place, system: System) -> Programs:

@@ -104,8 +104,9 @@ class OperatedReplicas(OrderedReplicas):
         return list(map(self._with_advice, super().deaths()))
 
     def _with_advice(self, death: Death) -> Death:
-        if self._failure and self._expects_failure and self._failure.is_in(self.host.end_of_log(death.replica)):
-            return death._replace(doubt=self._failure.sentence)
+        failure = self._failure if self._expects_failure else None
+        if failure and failure.exits and failure.is_in(self.host.end_of_log(death.replica)):
+            return death._replace(doubt=failure.sentence)
         if death.doubt or death.by_fault or death.replica not in self._restart_doubts:
             return death
         return death._replace(reason=f"{death.reason}\nIf that is by design, {RESTART_ADVICE}")

@@ -19,6 +19,7 @@ from rashomon.harness.explore.real.sightings import (
     DamageSighting,
     SightingKey,
     effects_of,
+    is_same_cause,
     key_of,
     kind_of,
     may_be_load,
@@ -316,7 +317,7 @@ def _note_recurrence(state: SearchState, trial: Trial, sighting: DamageSighting,
 
 
 def _has_other_cause(finding: RealFinding, damage: Damage) -> bool:
-    return bool(finding.cause) and damage.cause not in ("", finding.cause)
+    return bool(finding.cause and damage.cause) and not is_same_cause(damage.cause, finding.cause)
 
 
 def _may_be_same(finding: RealFinding, damage: Damage) -> bool:

@@ -19,7 +19,7 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
     severity_rank,
 )
-from rashomon.harness.explore.real.sightings import DamageSighting, SightingKey, effects_of
+from rashomon.harness.explore.real.sightings import DamageSighting, SightingKey, effects_of, is_same_cause
 
 Sightings = Sequence[DamageSighting]
 
@@ -82,7 +82,7 @@ def _has_same_key(members: Sightings, new: Sightings) -> bool:
 def _has_same_cause(members: Sightings, new: Sightings) -> bool:
     key = new[0].key
     causes = {member.key.cause for member in members if _class_of(member.key) == _class_of(key)}
-    return bool(key.cause) and key.cause in causes
+    return bool(key.cause) and any(is_same_cause(key.cause, cause) for cause in causes)
 
 
 def _is_lost_at_points(members: Sightings, new: Sightings) -> bool:

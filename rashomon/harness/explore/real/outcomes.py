@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
@@ -21,10 +22,12 @@ from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.ballast import BallastRecord, is_ballast_key
 from rashomon.harness.history.events import SavedHistory
+from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FindingKey
-from rashomon.harness.history.operations import pair_events
+from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
@@ -108,13 +111,35 @@ def _with_measurements(
         if not is_ballast_key(operation.key)
     ]
     first_fault = min((injection.begun_at for injection in result.injections), default=0)
+    has_no_failover = lacks_failover(result.injections, writes, case.initial_members)
     return replace(
         outcome,
         is_overloaded=outcome.is_overloaded or is_overwhelmed(writes, first_fault, case.clients.timeout_seconds),
-        failover_seconds=result.failover_seconds,
-        lacks_failover=bool(result.injections) and result.failover_seconds is None,
+        failover_seconds=None if has_no_failover else result.failover_seconds,
+        lacks_failover=has_no_failover,
         cluster_seconds=round(max(0.0, (result.seconds.total or 0.0) - (result.seconds.work or 0.0)), 1),
         coverage=outcome.coverage and measure_coverage(case, result.injections, writes),
+    )
+
+
+def lacks_failover(
+    injections: Sequence[RecordedInjection], writes: Sequence[HistoryOperation], members: Sequence[str]
+) -> bool:
+    """Return whether some of the members had an outage, and no other member acknowledged a write during any of these.
+
+    `RunResult.failover_seconds` does not show that: it also ends with a write to the old leader, or after the healing.
+    """
+    outages = [
+        fault
+        for fault in injections
+        if fault.had_effect and recorded_fault_traits(fault.fault).outage_phrase
+        if set() < set(fault.targets) < set(members)
+    ]
+    return bool(outages) and not any(
+        write.type == "ok" and write.replica not in fault.targets
+        for fault in outages
+        for write in writes
+        if fault.began < write.call_ns and (write.return_ns or 0) < (fault.healing_at or math.inf)
     )
 
 

@@ -8,6 +8,7 @@ from pydantic import BaseModel, Field
 
 from rashomon.harness.checkers.guarantees import LOSSES, REPLICAS_RECOVER, severity_rank
 from rashomon.harness.explore.real.choice import RunChoice
+from rashomon.harness.report.explanation.path_cause import PLACE_MARK
 from rashomon.harness.report.fault_kinds import CRASH, MEMBERSHIP, NETWORK, PAUSE, RESTART
 from rashomon.harness.run_result import Damage
 
@@ -93,6 +94,11 @@ def effects_of(damage: Damage) -> frozenset[str]:
 def kind_of(damage: Damage) -> str:
     """Return the violated guarantee, or the anomaly for a failure to recover."""
     return damage.anomaly if damage.guarantee == REPLICAS_RECOVER else damage.guarantee
+
+
+def is_same_cause(first: str, second: str) -> bool:
+    """Return whether two causes are equal, apart from places that only one of them has."""
+    return first == second or first == second.partition(PLACE_MARK)[0] or second == first.partition(PLACE_MARK)[0]
 
 
 def may_be_load(damage: Damage) -> bool:

@@ -132,7 +132,7 @@ class RunOutcome:
     """Whether the clients were too many for their own process, or for the healthy cluster."""
     failover_seconds: float | None = None
     lacks_failover: bool = False
-    """Whether the run had faults, but no failover."""
+    """Whether no other replica took writes while some had an outage."""
     cluster_seconds: float | None = None
     """See `Learned.cluster_seconds`."""
     injections: int = 0

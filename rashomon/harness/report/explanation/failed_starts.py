@@ -12,7 +12,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplan
 from rashomon.harness.checkers.run.liveness import CRASHED
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.explanation.path_cause import FAILED_START
+from rashomon.harness.report.explanation.path_cause import FAILED_START, PLACE_MARK
 from rashomon.harness.systems.death import quoted_error
 from rashomon.harness.systems.log_text import readable
 from rashomon.harness.text import list_first
@@ -119,4 +119,4 @@ def _cause_kind(sentence: str) -> str:
     # Outer callers can depend on the number of replicas, but an exception without a message says too little by itself.
     has_message = len(re.findall(r"\w[\w.]*", constant)) >= _MIN_MESSAGE_WORDS
     places = [*_SOURCE_FILE.findall(line), *callers[: 1 if has_message else 2]]
-    return " in ".join([f"{FAILED_START}{' '.join(words)}", *places])
+    return PLACE_MARK.join([f"{FAILED_START}{' '.join(words)}", *places])

@@ -15,6 +15,8 @@ REPEATED_REQUEST = "repeated request"
 WRONG_ORDER = "wrong order"
 FAILED_START = "failed start: "
 """The beginning of a kind that continues with the replica's error."""
+PLACE_MARK = " @ "
+"""Precedes each place of that error. Earlier versions did not store the places."""
 
 ALLOW_LAG = ("conditions", "staleness")
 """The checkers that allow a write to be acknowledged before it is replicated."""

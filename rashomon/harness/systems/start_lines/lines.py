@@ -38,7 +38,7 @@ _ARRAY = re.compile(r"(?<==)\([^()]*\)")
 _FUNCTION = re.compile(r"\s*(?:function +[\w:.-]+(?: *\(\))?|[\w:.-]+ *\(\))\s*\{.*[\s;&]\}\s*(?:#[^\n]*)?", re.DOTALL)
 _SUBSTITUTION = re.compile(r"\$\(\([^()]*\)\)|\$\([^()]*\)|`[^`]*`")
 _OR_EXIT = re.compile(r"\|\| *exit\b *\d*")
-_WORD = re.compile(r"\b(?![a-f]+\b)[A-Za-z_]+\b")
+_WORD = re.compile(r"\b(?![a-f]+\b)[^\W\d]+\b")
 _PAUSE = re.compile(r"\s*sleep +(\d*\.?\d+)s?\s*(#.*)?")
 RESTART_ADVICE = "say what an operator does, with `after_each_start` or with the key `restart` of a replica's line"
 
@@ -125,7 +125,8 @@ class FailedRestart(BaseModel):
 
     def is_in(self, log: str) -> bool:
         """Return whether a log has the error, apart from numbers, times and IDs."""
-        return " ".join(_WORD.findall(self.error)) in " ".join(_WORD.findall(log))
+        words = constant_words(self.error)
+        return f" {words} " in f" {constant_words(log)} " if words else self.error in log
 
     @property
     def sentence(self) -> str:
@@ -133,6 +134,11 @@ class FailedRestart(BaseModel):
         occasion = "a restart" if self.target == "one" else "all were down"
         finding = f"`init` has found that {subject} not return after {occasion} ({self.error})"
         return f"{finding}: {RESTART_ADVICE}, and remove `failed_restart`"
+
+
+def constant_words(log: str) -> str:
+    """Return the words of a log, without numbers, times and IDs."""
+    return " ".join(_WORD.findall(log))
 
 
 def _check_lines(lines: list[StartLine]) -> list[StartLine]:

@@ -25,6 +25,11 @@ def save(*_):
 
 signal.signal(signal.SIGTERM, save)
 listener = socket.create_server(("", 8000)) if sys.argv[1] == "listens" else None
+if sys.argv[1] == "udp":
+    listener = socket.socket(type=socket.SOCK_DGRAM)
+    listener.bind(("", 8000))
+if sys.argv[1] == "unix":
+    listener = socket.create_server("\\0store", family=socket.AF_UNIX)
 print("running", flush=True)
 time.sleep(600)
 """
@@ -48,6 +53,8 @@ while kind == "restarts":
     ("launcher", "server"),
     [
         pytest.param("kills", "listens", marks=pytest.mark.slow),
+        pytest.param("kills", "udp", marks=pytest.mark.long),
+        pytest.param("kills", "unix", marks=pytest.mark.long),
         pytest.param("dies", "listens", marks=pytest.mark.long),
         pytest.param("dies", "silent", marks=pytest.mark.long),
         pytest.param("listens", "listens", marks=pytest.mark.long),

@@ -86,6 +86,12 @@ def test_a_replica_that_exits_late_in_its_restart_fails_the_healing(tmp_path: Pa
 
 
 @pytest.mark.long
+def test_a_failed_start_quotes_no_error_of_an_earlier_start(tmp_path: Path) -> None:
+    path = describe_operated_store(tmp_path, "8001 one --lock $(test -e one || echo panic: recovered >&2)")
+    assert "recovered" not in run_with_kill(path)["reason"]
+
+
+@pytest.mark.long
 def test_replicas_that_wait_for_each_other_restart_together(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one --awaits 8002", "8002 two", ready_seconds=600)
     with live(path) as cluster:
@@ -131,6 +137,7 @@ def test_a_step_that_fails_is_quoted(tmp_path: Path) -> None:
         (SEALED, {"after": ["restart"], "error": "the store is sealed"}, "violation"),
         (["8001 one --bootstrap"], {"after": ["kill"], "exits": True, "error": "error: cannot bootstrap"}, "unknown"),
         (["8001 one --lock"], {"after": ["kill"], "exits": True, "error": "error: cannot bootstrap"}, "violation"),
+        (["8001 one --lock"], {"after": ["kill"], "error": "lock"}, "violation"),
     ],
 )
 def test_only_the_failure_that_init_has_seen_is_unknown(
