@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,7 +19,7 @@ from rashomon.harness.clusters import replicas
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.start_lines import order
-from rashomon.harness.runs.run import run
+from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.systems.external_loader import load_external_system
 from tests.support.start_lines import describe_operated_store
 from tests.support.wired import require_networks
@@ -52,7 +53,7 @@ def run_with_kill(path: Path) -> dict[str, Any]:
     campaign = {"systems": path.name, "replicas": 1, "duration_seconds": 2, "recovery_seconds": 2, "faults": faults}
     path.with_name("test.yaml").write_text(json.dumps(campaign))
     (case,) = load_campaign(path.with_name("test.yaml"))
-    return run(case, path.with_name("run")).as_json()
+    return run_quietly(case, path.parent, threading.Event())[0].as_json()
 
 
 @pytest.mark.slow
