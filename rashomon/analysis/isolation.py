@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.analysis.saved_runs import find_run
+from rashomon.harness.checkers.isolation.findings import LOST_WRITE
 from rashomon.harness.checkers.isolation.models import MODEL_OF, MODELS, READ_ATOMIC, IsolationModel, strongest
 from rashomon.harness.checkers.isolation.sql_runs import PARTS, AnomalySummary, PartSummary, indexes_of
 from rashomon.harness.explore.real.state import Run
@@ -94,7 +95,8 @@ class LevelTable:
         own = self._cells.get((setting, kind), LevelCell())
         related = [seen for seen in self.anomalies if seen.setting in (setting, Setting(setting.level, False))]
         direct = [seen for seen in related if kind in seen.kinds or (NO_FAULT in seen.kinds and own.runs)]
-        masking = [seen for seen in related if seen.run in own.runs and own.satisfied.isdisjoint(seen.rules_out)]
+        decided = own.satisfied.union(*(seen.rules_out for seen in direct))
+        masking = [seen for seen in related if seen.run in own.runs and decided.isdisjoint(seen.rules_out)]
         return LevelCell(own.satisfied, direct + masking, own.runs)
 
     @property
@@ -121,8 +123,9 @@ class LevelTable:
             setting = Setting(part["level"], part["has_standby_reads"])
             self.required_by_setting[setting] = part["required"]
             seen = [_seen_anomaly(run, injections, setting, summary) for summary in part["anomalies"]]
-            known = [anomaly.view.operations for anomaly in self.anomalies if anomaly.run == run.path.name]
-            self.anomalies += [anomaly for anomaly in seen if anomaly and anomaly.view.operations not in known]
+            on_primary = Setting(setting.level, False)
+            known = [(other.view, other.rules_out) for other in self.anomalies if other.setting == on_primary]
+            self.anomalies += [own for own in seen if own and (own.view, own.rules_out) not in known]
             if run.results.verdict != "unknown" and part["transactions"] >= _MIN_TRANSACTIONS:
                 self._add_evidence(run.path.name, setting, part, injections)
 
@@ -143,14 +146,18 @@ class LevelTable:
 def _seen_anomaly(
     run: RunDirectory, injections: Sequence[RecordedInjection], setting: Setting, summary: AnomalySummary
 ) -> SeenAnomaly | None:
-    """Return None if the run has not kept the proof, because a lost write explains the anomaly."""
-    for is_allowed, findings in ((False, run.results.findings), (True, run.results.allowed)):
-        for number, finding in enumerate(findings):
-            if indexes_of(finding) == summary["operations"]:
-                view = read_findings(run.results.checks, [], injections, 0, is_allowed)[number]
-                kinds = kinds_of_injections(faults_behind(injections, view.began, view.ended)) or [NO_FAULT]
-                rules_out = [MODEL_OF[name] for name in summary["rules_out"]]
-                return SeenAnomaly(finding.anomaly, setting, rules_out, kinds, is_allowed, run.path.name, view)
+    """A run does not keep the proof of an anomaly that a lost write explains, so that write takes its place."""
+    proofs = [
+        (is_allowed, number, finding)
+        for is_allowed, findings in ((False, run.results.findings), (True, run.results.allowed))
+        for number, finding in enumerate(findings)
+    ]
+    own = [proof for proof in proofs if indexes_of(proof[2]) == summary["operations"]]
+    for is_allowed, number, finding in own or [proof for proof in proofs if proof[2].anomaly == LOST_WRITE]:
+        view = read_findings(run.results.checks, [], injections, 0, is_allowed)[number]
+        kinds = kinds_of_injections(faults_behind(injections, view.began, view.ended)) or [NO_FAULT]
+        rules_out = [MODEL_OF[name] for name in summary["rules_out"]]
+        return SeenAnomaly(finding.anomaly, setting, rules_out, kinds, is_allowed, run.path.name, view)
     return None
 
 

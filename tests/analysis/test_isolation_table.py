@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 from rashomon.analysis.isolation import LevelTable, Setting
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.report.fault_kinds import NO_FAULT
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.run_result import RunResult
-from tests.support.sql_histories import APPEND, checked, lost_update, one_by_one
+from tests.support.sql_histories import APPEND, READ, checked, lost_update, one_by_one
 
 SETTING = Setting("read committed", False)
 
@@ -36,3 +38,13 @@ def test_an_anomaly_of_one_run_limits_what_another_has_shown():
     table = table_of(serial(50), lost_update("x@rc"))
     assert list(table.sentences()) == ["At read committed, strong-causal held (seen: lost update)."]
     assert [anomaly.name for anomaly in table.allowed] == ["lost update"]
+
+
+def test_a_lost_write_rules_out_the_levels_of_the_stale_reads_that_it_explains():
+    history = one_by_one(("n1", [[APPEND, "x@rc", 1]]), ("n1", [[READ, "x@rc", None]]))
+    check = checked(history)
+    loss = Finding("isolation", "lost write", "An acknowledged write was lost.")
+    table = table_of(serial(50))
+    results = RunResult(Path("lossy"), verdict="violation", checks=[replace(check, findings=[loss], allowed=[])])
+    table.add(RunDirectory(results.directory, results, events=history))
+    assert list(table.sentences()) == ["At read committed, strong-session-serializable held (seen: lost write)."]
