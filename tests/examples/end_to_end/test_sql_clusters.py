@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.support.ordinary_user import as_ordinary_user
 from tests.support.sql_histories import LEVELS
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
@@ -76,3 +77,13 @@ def test_init_explains_a_rejected_login(trial):
     code, output = init(trial, URL.replace("postgres@", "nobody@"))
     assert code and 'cannot log in: role "nobody" does not exist' in " ".join(output.split())
     assert not (trial.place / "store.yaml").exists()
+
+
+def test_postgresql_needs_no_root(trial):
+    lines = [
+        (line if isinstance(line, str) else line["run"]).replace("runuser -u postgres -- ", "") for line in LINES[1:]
+    ]
+    (trial.place / "start.txt").write_text("\n".join(lines))
+    trial.prefix = [*as_ordinary_user(trial.place), "env", "TMPDIR=/tmp"]
+    code, output = trial.run("init", "start.txt", "--name", "store", "--client", URL.replace("postgres@", "nobody@"))
+    assert code == 0 and "Writes go to n1, and appear on n2" in output, output

@@ -41,7 +41,7 @@ from rashomon.harness.systems.start_lines.commands import commands_of
 from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, programs_of_line, replica_lines
 from rashomon.harness.systems.start_lines.procfile import PastedLine, env_file_of
-from rashomon.harness.systems.start_lines.system import hint_for_failed_line
+from rashomon.harness.systems.start_lines.system import as_own_user, hint_for_failed_line
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import list_first, shorten
 
@@ -244,6 +244,11 @@ class _Trial:
         waited_seconds = 0.0
         has_tried_files = False
         while code := self._start_last_line(replica, pasted):
+            if command := as_own_user(pasted.command, self._children.end_of_log(replica), self.lines):
+                pasted = pasted._replace(command=command)
+                self.lines[-1] = StartLine(run=command)
+                self._discard(replica)
+                continue
             if (
                 not self._pasted_by_replica
                 or self._hint(replica, code)

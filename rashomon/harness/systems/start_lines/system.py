@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import re
+import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -15,6 +16,7 @@ from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.own_errors import PRIVATE_FILE_ERRORS
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.replica_kinds import ReplicaKind
+from rashomon.harness.systems.start_lines.commands import commands_of
 from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, programs_of_line, replica_lines
 
@@ -99,6 +101,19 @@ class StartLinesSystem(ExternalSystem):
         if "ConnectionRefusedError" not in self.last_error or not ports:
             return ""
         return f"; {replica} listens on port {' and '.join(map(str, ports))}"
+
+
+def as_own_user(command: str, output: str, lines: Sequence[StartLine]) -> str | None:
+    """Return a failed command with the user's own ID, if it or one of the `lines` has refused the root of a user namespace.
+
+    The tools of such a server may log in under the name of their user.
+    """
+    if os.geteuid() == 0 or len(commands_of(command)) > 1 or re.match(r"\w+=|(exec|unshare|chown)\b", command):
+        return None
+    prefix = f"unshare --map-user={os.geteuid()} --map-group={os.getegid()} "
+    is_needed = _USER_ERROR.search(output) or any(line.run.startswith(prefix) for line in lines)
+    is_program = not StartLine(run=command).is_shell_setting
+    return prefix + command if is_needed and is_program and shutil.which("unshare") else None
 
 
 def hint_for_failed_line(project: Path, exit_code: int | None, output: str) -> str:
