@@ -44,7 +44,7 @@ from rashomon.harness.explore.real.execution import RunRequest, execute
 from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.outcomes import after_announcement, crash_in_value_test, discount_own_clients
 from rashomon.harness.explore.real.pattern_search import with_verdict
-from rashomon.harness.explore.real.preliminary import PreliminaryCluster
+from rashomon.harness.explore.real.preliminary import SLOW_START_SECONDS, PreliminaryCluster
 from rashomon.harness.explore.real.resume import save_state
 from rashomon.harness.explore.real.schedule import is_ballast_due, is_ending
 from rashomon.harness.explore.real.search import Search
@@ -224,6 +224,8 @@ class SearchRunner:
         self._capacity.add_cluster()
         outcome = self._execute(trial, is_alone=True)
         self._capacity.remove_cluster()
+        if outcome.setup_seconds >= SLOW_START_SECONDS:
+            self._capacity.formation_seconds = outcome.setup_seconds
         if outcome.verdict != "valid":
             self.preliminary.close()
         self._finish(trial, outcome)

@@ -18,7 +18,7 @@ from rashomon.harness.clusters.machine_usage import CpuPool, cpu_pools, free_mem
 _SAMPLE_SECONDS = 0.25
 _SAMPLES = 9
 _START_SECONDS = 4.0
-"""How long a new cluster takes until the samples show its whole load."""
+"""How long the clients of a new cluster work until the samples show its whole load."""
 _BUSY_SHARE = 0.9
 _MIN_CORES = 0.15
 _MAX_CORES = 2.0
@@ -39,6 +39,8 @@ class Capacity:
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
+        self.formation_seconds = 0.0
+        """How long a new cluster takes until its clients begin. Until then, the samples do not show its load."""
         self._lock = threading.Lock()
         self._samples: deque[UsageSample] = deque(maxlen=_SAMPLES)
         self._starts: deque[float] = deque(maxlen=limit)
@@ -84,7 +86,7 @@ class Capacity:
     def add_cluster(self) -> None:
         with self._lock:
             self._clusters += 1
-            self._starts.append(self._samples[-1].time)
+            self._starts.append(self._samples[-1].time + self.formation_seconds)
 
     def remove_cluster(self) -> None:
         with self._lock:
@@ -98,7 +100,8 @@ class Capacity:
             first, last = self._samples[0], self._samples[-1]
             if self._clusters >= self.limit or not (seconds := last.time - first.time):
                 return False
-            unmeasured = 1 + sum(max(0.0, 1 - (last.time - start) / _START_SECONDS) for start in self._starts)
+            ages = [max(0.0, last.time - start) for start in self._starts]
+            unmeasured = 1 + sum(max(0.0, 1 - age / _START_SECONDS) for age in ages)
             pools = _used(first, last)
             has_cores = bool(pools) and all(self._has_cores(pool, seconds, unmeasured) for pool in pools)
             return has_cores and last.free_bytes >= unmeasured * _MEMORY_MARGIN * self._bytes_per_cluster

@@ -80,6 +80,7 @@ class Formation:
         self._key = ""
         """The key of the first success."""
         self._holders: set[str] = set()
+        self._last_read_by_replica: dict[str, Outcome] = {}
 
     def wait(self) -> float | None:
         """Return the seconds until the cluster had formed, or None if no write has succeeded within `ready_seconds`.
@@ -102,6 +103,8 @@ class Formation:
         self.roles.routes_clients = self._spec.routes_clients and not self._cluster.changes_members
         self.roles.has_active_fault = lambda: bool(phases.nemesis.active())
         phases.clients.activity.roles = self.roles
+        for replica, read in self._last_read_by_replica.items():
+            phases.clients.activity.record_before_run(replica, read)
         self._cluster.observed_statuses = self.roles.statuses
 
     def events(self) -> Iterator[Event]:
@@ -149,6 +152,7 @@ class Formation:
         for pause_seconds in _pauses():
             outcome = yield self._request(replica, "read", self._key)
             self.roles.record(replica, False, outcome)
+            self._last_read_by_replica[replica] = outcome
             if _has_value(outcome):
                 self._holders.add(replica)
                 if replica in self._hopeful and not self.roles.serves(replica, True):  # it may have joined since

@@ -56,7 +56,9 @@ class ObservedRoles:
                 replica not in self._succession or (self._refuses(*service) and not self.serves(*service))
             ):
                 self._take_over(replica)
-            if not is_write and replica not in self._succession and self._refuses(replica, True):
+            # After a fault, such a replica may be a new leader that has not been sent a write yet.
+            is_follower = replica not in self._succession and self._refuses(replica, True) and not self._has_had_fault
+            if is_follower and not is_write:
                 self._has_reading_follower = True
             self._success_by_service[service] = self._now()
             self._is_refusal_by_service.pop(service, None)

@@ -80,6 +80,11 @@ class ReplicaActivity:
                 if self.is_healthy_response(outcome):
                     self._working_after_healing.add(replica)
 
+    def record_before_run(self, replica: str, outcome: Outcome) -> None:
+        """Record how a replica of the formed cluster has refused a request. It may get no other before the first fault."""
+        if outcome.type != "ok":
+            self.record(replica, outcome, -2 * _FAULT_MARGIN_NS)
+
     def record_change(self, replica: str, change: AcknowledgedChange) -> None:
         with self._lock:
             self._change_by_replica[replica] = change

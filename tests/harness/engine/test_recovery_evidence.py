@@ -12,6 +12,7 @@ from inline_snapshot import snapshot
 from rashomon import check
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN
+from rashomon.harness.engine.recovery.evidence import _spread_over_batches
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.systems.by_name import make_system
 from rashomon.node.protocol import Outcome
@@ -300,3 +301,7 @@ def test_a_replica_that_is_behind_is_shrunk(tmp_path):
     spec = spec_for(tmp_path, NeverReplicates, replicas=3, faults="none", workloads="causal", duration_seconds=1)
     shrunk = shrink(spec, FindingKind("conditions", "replica behind"))
     assert len(shrunk.spec.scenario.operations) == 1
+
+
+def test_each_batch_of_older_keys_has_keys_of_every_age():
+    assert "".join(_spread_over_batches("abcdefghi", 3)) == "adgbehcfi"

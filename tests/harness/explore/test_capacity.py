@@ -47,6 +47,22 @@ def test_clusters_start_until_the_scarcest_resource_is_used(machine, clusters):
     assert most_clusters(**machine) == clusters
 
 
+@pytest.mark.parametrize(("formation_seconds", "is_overloaded"), [(0, True), (20, False)])
+def test_a_cluster_that_waits_for_its_election_is_not_taken_for_idle(formation_seconds, is_overloaded):
+    """Each cluster waits for 20 s, and then needs a core. The first one runs alone for 50 s."""
+    capacity = Capacity(8)
+    capacity.formation_seconds = formation_seconds
+    starts = []
+    busy_seconds = 0
+    for seconds in (tick / 4 for tick in range(400)):
+        busy_seconds += sum(seconds >= start + 20 for start in starts) / 4
+        capacity.add_sample(UsageSample(seconds, {Path("/"): CpuPool(4, busy_seconds)}, 64 * GIB))
+        while (seconds > 50 or not starts) and capacity.has_room():
+            capacity.add_cluster()
+            starts.append(seconds)
+    assert (len(starts) > 5) == is_overloaded
+
+
 VERSION_2 = {
     "job/step/cpu.max": "max 100000",
     "job/step/memory.max": "max",

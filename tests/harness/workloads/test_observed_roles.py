@@ -105,3 +105,14 @@ def test_a_process_that_serves_nothing_after_a_failover_gets_clients_only_while_
     assert cluster.routes("n4")["n4"] == 2
     cluster.write("n4", OK)
     assert not cluster.auxiliaries
+
+
+def test_a_new_leader_that_serves_a_read_first_does_not_make_the_other_followers_auxiliary():
+    roles = ObservedRoles(["n1", "n2", "n3"], lambda: 0.0, set())
+    for replica in ("n1", "n2", "n3"):
+        for is_write in (True, False):
+            roles.record(replica, is_write, OK if replica == "n1" else REFUSAL)
+    roles.faults_began()
+    roles.record("n2", False, OK)
+    roles.record("n2", True, OK)
+    assert not roles.auxiliaries

@@ -38,3 +38,14 @@ def test_a_standby_may_refuse_a_function_that_it_first_gets_after_healing(replic
     activity.healed(10**10)
     activity.record(replica, Outcome.info("RuntimeError: exit 1: declined: cannot fetch"), 10**11)
     assert activity.has_worked_after_healing(replica) == is_healthy
+
+
+def test_a_refusal_in_the_formed_cluster_is_healthy_even_if_no_client_met_it_before_the_first_fault():
+    refusal = Outcome.info("RuntimeError: status 409: not the primary")
+    activity = ReplicaActivity(has_standbys=True, recognizes_refusals=True)
+    activity.record_before_run("n2", refusal)
+    activity.record_before_run("n3", Outcome.ok(1))
+    activity.healed(0)
+    activity.record("n1", refusal, 1)
+    assert activity.has_worked_after_healing("n1")
+    assert not activity.has_served("n3")

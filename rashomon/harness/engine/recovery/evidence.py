@@ -124,6 +124,8 @@ class VerifiedFinalReads(PatientFinalReads):
         planned = {key for final in self._operations for key in keys_of(final.operation)}
         older = [key for key in reversed(keys) if key in self._changed and key not in planned]
         batch_size = len(planned.intersection(keys)) if not self._workload.has_transactions() else 0
+        if self._known is not None and batch_size:
+            older = _spread_over_batches(older, batch_size)
         for first in range(0, min(len(older), _MAX_EXTRA_ROUNDS * batch_size), batch_size or 1):
             if not self._has_spare_time():
                 return
@@ -377,3 +379,9 @@ def _keys_with_different_results(history: Sequence[Event]) -> set[str]:
             steps = event["result"] if event["f"] == TRANSACTION else [(event["f"], event["key"], event.get("result"))]
             keys.update(key for _, key, value in steps if first_results.setdefault(key, value) != value)
     return keys
+
+
+def _spread_over_batches(keys: Sequence[str], batch_size: int) -> list[str]:
+    """Reorder the keys so that each batch has some of every age. If time runs out, each stage of a run was still checked."""
+    batches = math.ceil(len(keys) / batch_size)
+    return [key for batch in range(batches) for key in keys[batch::batches]]

@@ -118,6 +118,7 @@ def _with_measurements(
         failover_seconds=None if has_no_failover else result.failover_seconds,
         lacks_failover=has_no_failover,
         cluster_seconds=round(max(0.0, (result.seconds.total or 0.0) - (result.seconds.work or 0.0)), 1),
+        setup_seconds=result.seconds.setup or 0.0,
         coverage=outcome.coverage and measure_coverage(case, result.injections, writes),
     )
 

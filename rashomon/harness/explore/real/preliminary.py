@@ -22,7 +22,7 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS
 
-_SLOW_START_SECONDS = 5.0
+SLOW_START_SECONDS = 5.0
 
 
 class PreliminaryCluster:
@@ -43,7 +43,7 @@ class PreliminaryCluster:
     @property
     def was_slow_to_start(self) -> bool:
         """Whether it is running, and another start would take longer than a test. Otherwise tests need not delay the faults."""
-        return self._cluster is not None and self._start_seconds >= _SLOW_START_SECONDS
+        return self._cluster is not None and self._start_seconds >= SLOW_START_SECONDS
 
     def can_serve(self, case: RunSpec, needs_fresh_keys: bool = False) -> bool:
         first = self._first_case

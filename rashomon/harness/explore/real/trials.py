@@ -135,6 +135,7 @@ class RunOutcome:
     """Whether no other replica took writes while some had an outage."""
     cluster_seconds: float | None = None
     """See `Learned.cluster_seconds`."""
+    setup_seconds: float = 0.0
     injections: int = 0
     """The number of faults that the run injected before it ended."""
     suspected_injections: Mapping[int, list[int]] = field(default_factory=dict)
