@@ -75,7 +75,8 @@ class Capacity:
         with self._lock:
             if self._clusters:
                 previous = self._samples[-1]
-                self._cluster_seconds += self._clusters * (sample.time - previous.time)
+                forming = sum(start > sample.time for start in self._starts)
+                self._cluster_seconds += max(0, self._clusters - forming) * (sample.time - previous.time)
                 self._busy_seconds += min((pool.busy_seconds for pool in _used(previous, sample)), default=0)
                 used_bytes = self._free_bytes_when_idle - sample.free_bytes
                 self._bytes_per_cluster = max(self._bytes_per_cluster, used_bytes // self._clusters)
