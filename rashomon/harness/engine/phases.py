@@ -54,6 +54,8 @@ _log = logging.getLogger(__name__)
 
 HEALING_SECONDS = 30.0
 _FAILOVER_MARGIN_SECONDS = 1.0
+_RECOVERY_WITHOUT_MAJORITY_SECONDS = 10.0
+"""How long a search waits for recovery if most replicas have failed to start. A stall would be no finding then."""
 _OPERATIONS_CHECK_SECONDS = 8.0
 _POWER_SECONDS = 90.0
 """Extra time for healing when an external system loses power, because the trace of its replicas' writes has to be
@@ -118,6 +120,7 @@ class Phases:
         self._is_work_done = controls.is_work_done
         self._is_enough = controls.is_enough
         self._known_damage = controls.known_damage
+        self._recovery_seconds = spec.recovery_seconds
         self._leaders = environment.leaders
         self._is_traced = environment.is_traced
         self._have_all_exited = environment.have_all_exited
@@ -295,7 +298,10 @@ class Phases:
 
     def _await_recovery(self) -> bool:
         show_phase(self._progress, "recovering")
-        healed_at, limit_seconds = self._history.now(), self._spec.recovery_seconds
+        healed_at = self._history.now()
+        if self._known_damage is not None and self._unhealed and 2 * len(self._not_running()) > self._spec.replicas:
+            self._recovery_seconds = min(self._recovery_seconds, _RECOVERY_WITHOUT_MAJORITY_SECONDS)
+        limit_seconds = self._recovery_seconds
         # The simulator checks liveness itself, in `after_healing`.
         liveness_checked = self._spec.cluster_kind.simulates_protocol
         client_timeout_seconds = self._spec.clients.timeout_seconds
@@ -389,7 +395,7 @@ class Phases:
     def _stall_sentence(self) -> str:
         if self._have_all_exited():
             return "no operation succeeded after everything was healed, because all replicas had exited"
-        return f"no operation succeeded within {self._spec.recovery_seconds:g} s after everything was healed"
+        return f"no operation succeeded within {self._recovery_seconds:g} s after everything was healed"
 
     def _not_running(self) -> list[str]:
         supervisor = getattr(self._cluster, "supervisor", None)
@@ -430,7 +436,7 @@ class Phases:
 
     def _record_no_recovery(self) -> None:
         problem = self._stall_sentence
-        if not self._have_all_exited():
+        if not self._have_all_exited() and self._recovery_seconds == self._spec.recovery_seconds:
             problem += ": raise `recovery_seconds` if the system needs more time"
         has_final_reads = bool(self._workload.final_operations(self.clients.used_keys(), self.clients.present_replicas))
         self._history.append(condition_event(WORKS_AGAIN, problem))

@@ -111,6 +111,16 @@ def test_no_point_is_named_if_kills_on_a_timer_do_the_same_damage(tmp_path):
     assert "trigger" not in finding.best.choice.faults[0]["kill"]
 
 
+@pytest.mark.parametrize(("failover_seconds", "has_to_wait"), [(1.0, False), (11.0, True)])
+def test_kills_on_a_timer_follow_the_patterns_if_each_costs_a_slow_election(tmp_path, failover_seconds, has_to_wait):
+    search = search_of(describe(tmp_path))
+    search.plans[0].learned.failover_seconds = failover_seconds
+    system = store(lambda case, points: points)
+    while "timer" not in play(search, system, 1)[0][1].case:
+        assert len(search.state.runs) < 100
+    assert bool(search.patterns.untried_patterns()) != has_to_wait
+
+
 def test_a_finding_that_never_recurs_names_no_point(tmp_path):
     search = search_of(describe(tmp_path))
     done = play(search, store(lambda case, points: points and not search.state.findings), 40)

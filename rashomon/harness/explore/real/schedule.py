@@ -46,6 +46,7 @@ from rashomon.harness.explore.real.trigger_search import TriggerSearch
 _SHARE_FOR_REPETITIONS = 0.2
 """The last part of the budget, in which the repetitions of findings precede the remaining fault patterns."""
 _SHARE_BEFORE_BALLAST = 1 / 3
+_LONG_RUN_SECONDS = 90.0
 _EARLIER_RESULTS = "earlier results"
 """The phase whose runs do not wait for their system's turn."""
 
@@ -182,10 +183,18 @@ class Scheduler:
             started += [trial.purpose for trial in running if trial.subject == subject]
             for phase, rows in self._table(started, running, is_budget_ending, fits_opening, needs_ballast).items():
                 for row in rows:
-                    if trial := row.next_trial(started, running, None if phase == _EARLIER_RESULTS else subject):
+                    trial = row.next_trial(started, running, None if phase == _EARLIER_RESULTS else subject)
+                    if trial and (phase == _EARLIER_RESULTS or not self._takes_too_long(trial, seconds_left)):
                         trial = self.patterns.with_later_patterns(trial, running, seconds_left / len(self.plans))
                         return replace(self._with_known_causes(trial), phase=phase)
         return None
+
+    def _takes_too_long(self, trial: Trial, seconds_left: float) -> bool:
+        """Return whether a long run of a finding would overrun the budget, or take the time of untried patterns."""
+        seconds = expected_seconds(trial.choice, self.plans[trial.subject].learned.failover_seconds or 0.0)
+        if not trial.examines_finding or seconds <= max(_LONG_RUN_SECONDS, trial.choice.seconds):
+            return False
+        return seconds > seconds_left or bool(self.patterns.of_untried_patterns())
 
     def _by_used_time(self, running: Collection[Trial]) -> list[int]:
         """Return the indexes of the systems, beginning with the one whose runs have taken the least time."""

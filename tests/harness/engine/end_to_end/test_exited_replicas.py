@@ -12,8 +12,10 @@ from pathlib import Path
 import pytest
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.liveness import CRASHED, DIED, PROGRESS, STALLED
 from rashomon.harness.clusters.kinds import make_cluster
+from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.history.events import WORK_OVER, read_history
@@ -32,8 +34,8 @@ OPERATIONS = {
 }
 
 
-def observations_after_restart(project: Path, starts: str) -> dict[str, str]:
-    """Restart two replicas, which exit unless the shell condition `starts` holds. Return the harness's events by kind."""
+def write_campaign(project: Path, starts: str, replicas: int = 2) -> None:
+    """Write a campaign that restarts all replicas, which exit unless the shell condition `starts` holds."""
     require_networks()
     (project / "store.py").write_text(STORE.read_text().replace("127.0.0.1", "0.0.0.0").replace("//localhost", "//n2"))
     description = {
@@ -44,12 +46,17 @@ def observations_after_restart(project: Path, starts: str) -> dict[str, str]:
     campaign = {
         "systems": "store.yaml",
         "workloads": "register",
-        "replicas": 2,
+        "replicas": replicas,
         "faults": {"kill": {"target": "all", "at_seconds": [0.5], "for_seconds": 0.5}},
         "duration_seconds": 2,
         "recovery_seconds": 600,
     }
     (project / "campaign.yaml").write_text(json.dumps(campaign))
+
+
+def observations_after_restart(project: Path, starts: str) -> dict[str, str]:
+    """Return the harness's events by kind."""
+    write_campaign(project, starts)
     command = [sys.executable, "-m", "rashomon", "run", "campaign.yaml"]
     done = subprocess.run(command, cwd=project, capture_output=True, text=True, timeout=200)
     assert done.returncode == 1, done.stdout + done.stderr
@@ -68,6 +75,15 @@ def test_the_run_waits_for_the_last_replica(tmp_path: Path) -> None:
     assert "exit code 5" in observations[DIED]
     assert PROGRESS in observations
     assert STALLED not in observations
+
+
+def test_a_search_waits_only_briefly_for_a_cluster_without_a_majority(tmp_path: Path) -> None:
+    write_campaign(tmp_path, "{ [ $ME = n3 ] && exec sleep 600; }", replicas=3)
+    (case,) = load_campaign(tmp_path / "campaign.yaml")
+    result = run(case, tmp_path / "run", NoProgress(), threading.Event(), known_damage=KnownDamage())
+    (stall,) = (event for event in read_history(tmp_path / "run/history.jsonl") if event["f"] == STALLED)
+    assert result.anomalies == [CRASHED]
+    assert "no operation succeeded within 10 s" in stall["value"]
 
 
 def describe_single_server(project: Path, script: str) -> Path:
