@@ -4,6 +4,7 @@ operated_store.py PORT DIRECTORY [--sealed] [--bootstrap] [--recovery SECONDS] [
 
 With `--sealed`, it serves only after `GET /unseal`. It refuses `--bootstrap` on an existing directory, and `--lock` after a
 kill. A restart takes `--recovery` seconds, and then waits for the port `--awaits`. It exits unless `--needs` is open.
+With `--election SECONDS`, it refuses requests for that long after a restart.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import argparse
 import signal
 import socket
 import sys
+import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -20,6 +22,7 @@ parser = argparse.ArgumentParser()
 parser.add_argument("port", type=int)
 parser.add_argument("directory", type=Path)
 parser.add_argument("--recovery", type=float, default=0)
+parser.add_argument("--election", type=float, default=0)
 for name in ("sealed", "bootstrap", "lock"):
     parser.add_argument(f"--{name}", action="store_true")
 for name in ("needs", "awaits"):
@@ -71,4 +74,7 @@ if __name__ == "__main__":
     options.directory.mkdir(exist_ok=True)
     (options.directory / "lock").touch()
     signal.signal(signal.SIGTERM, shut_down)
+    if is_restart and options.election:
+        options.sealed = True
+        threading.Timer(options.election, setattr, (options, "sealed", False)).start()
     ThreadingHTTPServer(("127.0.0.1", options.port), Handler).serve_forever()

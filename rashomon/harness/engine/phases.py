@@ -128,6 +128,9 @@ class Phases:
         self._healing_seconds += environment.restart_seconds
         self._cluster = cluster
         self.serving_replicas: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
+        self._operations_check_seconds = _OPERATIONS_CHECK_SECONDS
+        if spec.clients.after_first_fault:  # the cluster has to form again
+            self._operations_check_seconds += environment.restart_seconds
         self._operations_check_at = math.inf
         """When to look for an operation that never succeeds, on the runtime's clock."""
         self._unusable: UnusableOperation | None = None
@@ -204,7 +207,7 @@ class Phases:
             show_phase(self._progress, "writing ballast")
         self.seconds |= self._opening.start(triggered)
         if self._spec.requests_may_be_wrong and not self._spec.interactive:
-            self._operations_check_at = self._runtime.now() + _OPERATIONS_CHECK_SECONDS
+            self._operations_check_at = self._runtime.now() + self._operations_check_seconds
         self._scripts.start()
         with self._maintenance:
             self._opening.await_ballast()

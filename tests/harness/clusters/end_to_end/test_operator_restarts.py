@@ -147,3 +147,22 @@ def test_only_the_failure_that_init_has_seen_is_unknown(
     results = run_with_kill(describe_operated_store(tmp_path, *lines, failed_restart={"target": "one", **failure}))
     assert results["verdict"] == verdict, results["reason"]
     assert "with `after_each_start`" in json.dumps(results)
+
+
+@pytest.mark.long
+def test_clients_that_begin_after_a_restart_wait_for_a_slow_election(tmp_path: Path) -> None:
+    path = describe_operated_store(tmp_path, "8001 one --election 11")
+    description = yaml.safe_load(path.read_text())
+    description["http"]["learned"] = True
+    path.write_text(yaml.safe_dump(description))
+    campaign = {
+        "systems": path.name,
+        "replicas": 1,
+        "duration_seconds": 15,
+        "clients": {"after_first_fault": True},
+        "faults": {"restart": {"at_seconds": [0], "for_seconds": 0.1}},
+    }
+    path.with_name("test.yaml").write_text(json.dumps(campaign))
+    (case,) = load_campaign(path.with_name("test.yaml"))
+    result, _ = run_quietly(case, tmp_path, threading.Event())
+    assert result.verdict == "valid", result.reason
