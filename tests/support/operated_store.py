@@ -13,7 +13,6 @@ import argparse
 import signal
 import socket
 import sys
-import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -41,6 +40,9 @@ class Handler(BaseHTTPRequestHandler):
         self.respond(200, b"stored")
 
     def respond(self, status: int, body: bytes) -> None:
+        if time.monotonic() < options.elected_at:
+            status = 500
+            body = b"no active node"
         self.send_response(503 if options.sealed else status)
         self.end_headers()
         self.wfile.write(b"the store is sealed" if options.sealed else body)
@@ -74,7 +76,5 @@ if __name__ == "__main__":
     options.directory.mkdir(exist_ok=True)
     (options.directory / "lock").touch()
     signal.signal(signal.SIGTERM, shut_down)
-    if is_restart and options.election:
-        options.sealed = True
-        threading.Timer(options.election, setattr, (options, "sealed", False)).start()
+    options.elected_at = time.monotonic() + (options.election if is_restart else 0)
     ThreadingHTTPServer(("127.0.0.1", options.port), Handler).serve_forever()

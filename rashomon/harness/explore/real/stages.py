@@ -31,7 +31,7 @@ def expected_seconds(choice: RunChoice, failover_seconds: float = 0.0) -> float:
         return float(choice.seconds)
     periods = [schedule_of(item).get("every_seconds") for item in choice.faults]
     if failover_seconds and any(periods):  # the schedule pauses after each fault
-        return choice.seconds * (1 + failover_seconds / min(filter(None, periods)))
+        return choice.seconds * (1 + failover_seconds / float(min(filter(None, periods))))
     return float(min(choice.seconds, (_SECONDS_PER_INJECTION + failover_seconds) * max(1, _injections(choice.faults))))
 
 

@@ -152,9 +152,6 @@ def test_only_the_failure_that_init_has_seen_is_unknown(
 @pytest.mark.long
 def test_clients_that_begin_after_a_restart_wait_for_a_slow_election(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one --election 11")
-    description = yaml.safe_load(path.read_text())
-    description["http"]["learned"] = True
-    path.write_text(yaml.safe_dump(description))
     campaign = {
         "systems": path.name,
         "replicas": 1,
