@@ -55,6 +55,7 @@ class MySQLByUrl(MariaDB):
 class MySQLSession(SqlSession):
     default_port = 3306
     rollback_codes = (ER.LOCK_DEADLOCK, ER.CHECKREAD, 9007)  # Galera reports a conflict as a deadlock, and TiDB as 9007
+    # Group Replication's 3101 is no such code: a member that leaves its group sends it for commits that the others may apply.
     read_only_query = "SELECT @@read_only"
 
     def open(self, url: DatabaseUrl, timeout: float) -> None:
@@ -96,12 +97,12 @@ class MySQLSession(SqlSession):
                 raise ConnectionError(str(failure)) from None
             raise Rejected(error.args[0], str(failure)) from None
 
-    def begin(self, level: str, is_read_only: bool) -> None:
+    def begin(self, level: str) -> None:
         self.has_database = self.has_database or self._use_database()
         if level != self.level:
             self.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {level}")
             self.level = level
-        self.execute("START TRANSACTION READ ONLY" if is_read_only else "START TRANSACTION")
+        self.execute("START TRANSACTION")
 
     def close(self) -> None:
         self.connection.close()

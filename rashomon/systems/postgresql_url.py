@@ -47,15 +47,13 @@ class PostgreSQLByUrl(PostgreSQL):
 
 class PostgreSQLSession(SqlSession, ResponseTimeouts):
     default_port = 5432
-    rollback_codes = (
-        "40001",
-        "40P01",
-    )  # a serialization failure and a deadlock; 40003 means that the outcome is unknown
+    rollback_codes = ("40001", "40P01")  # a serialization failure and a deadlock; after 40003, the outcome is unknown
     read_only_query = "SHOW transaction_read_only"
 
     def open(self, url: DatabaseUrl, timeout: float) -> None:
         self.timeout = timeout
         login = _login_of(url) | {"connect_timeout": max(2, math.ceil(timeout)), "target_session_attrs": "any"}
+        login["hostaddr"] = ""  # an address from the URL or from PGHOSTADDR would take the place of the replica
         try:
             self.connection = _connect(login)
         except psycopg.Error as error:
@@ -74,8 +72,8 @@ class PostgreSQLSession(SqlSession, ResponseTimeouts):
                 raise ConnectionError(_reason(error)) from None
             raise Rejected(error.sqlstate, _reason(error)) from None
 
-    def begin(self, level: str, is_read_only: bool) -> None:
-        self.execute(f"BEGIN ISOLATION LEVEL {level}{' READ ONLY' if is_read_only else ''}")
+    def begin(self, level: str) -> None:
+        self.execute(f"BEGIN ISOLATION LEVEL {level}")
 
     def close(self) -> None:
         if self.closed is not None:

@@ -22,6 +22,8 @@ _INNODB = {
     "repeatable read": "read-committed",  # an UPDATE sees the latest row, and not that of the snapshot
     "serializable": "serializable",
 }
+_TIDB = {level: _INNODB[level] for level in ("read committed", "repeatable read")}
+"""With `tidb_skip_isolation_level_check`, TiDB accepts the other levels, but does not provide them."""
 _SNAPSHOTS = {"repeatable read": "snapshot-isolation"}
 _OTHER_POSTGRESQL_PRODUCTS = {"CockroachDB": "CockroachDB", "-YB-": "YugabyteDB"}
 
@@ -29,7 +31,7 @@ _OTHER_POSTGRESQL_PRODUCTS = {"CockroachDB": "CockroachDB", "-YB-": "YugabyteDB"
 def promises_of(scheme: str, value_of: Callable[[str], str], has_several_writers: bool) -> tuple[str, dict[str, str]]:
     """Return the name of a product, which is empty if it is unknown, and its promise for each level.
 
-    `value_of` evaluates an expression on the server, and returns an empty string after an error.
+    `value_of` evaluates an expression on the server, and returns an empty string for NULL and after an error.
     """
     version = value_of("version()")
     if scheme == "postgresql":
@@ -39,8 +41,13 @@ def promises_of(scheme: str, value_of: Callable[[str], str], has_several_writers
         is_plain = version.startswith("PostgreSQL") and not has_several_writers
         return ("PostgreSQL", _POSTGRESQL) if is_plain else ("", _UNKNOWN)
     if "TiDB" in version:  # in the pessimistic mode, an UPDATE behaves as in InnoDB
-        return "TiDB", _INNODB | (_SNAPSHOTS if value_of("@@tidb_txn_mode") == "optimistic" else {})
+        is_optimistic = value_of("@@tidb_txn_mode") == "optimistic"
+        retries_commits = value_of("@@tidb_disable_txn_auto_retry") in ("0", "OFF")  # which can lose updates
+        return "TiDB", _TIDB | (_SNAPSHOTS if is_optimistic and not retries_commits else {})
     if not value_of("@@innodb_page_size") or value_of("@@default_storage_engine") != "InnoDB":
+        return "", _UNKNOWN
+    detects_conflicts = value_of("@@wsrep_on") in ("1", "ON") or value_of("@@group_replication_group_name")
+    if has_several_writers and not detects_conflicts:  # asynchronous replication in both directions
         return "", _UNKNOWN
     levels = _INNODB | (_SNAPSHOTS if value_of("@@innodb_snapshot_isolation") == "1" else {})
     if has_several_writers:  # Galera and Group Replication do not replicate the locks of reads

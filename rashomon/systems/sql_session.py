@@ -20,6 +20,7 @@ from rashomon.harness.systems.sql.description import PRIMARY
 from rashomon.systems.sql_products import promises_of
 from rashomon.systems.sql_statements import TABLES, definitions, parse_value, statements_of
 
+_READ_ONLY_TRANSACTION = "25006"
 _connection_numbers: dict[str, Iterator[int]] = defaultdict(itertools.count)
 
 
@@ -65,7 +66,7 @@ class SqlSession(ABC):
         """Raises `Rejected`, or an `OSError` if the server has not responded."""
 
     @abstractmethod
-    def begin(self, level: str, is_read_only: bool) -> None: ...
+    def begin(self, level: str) -> None: ...
 
     @abstractmethod
     def close(self) -> None: ...
@@ -99,7 +100,8 @@ class SqlSession(ABC):
         self._has_run_session = True
 
     def role(self) -> str:
-        is_read_only = str(self.execute(self.read_only_query).rows[0][0]).lower() in ("on", "1")
+        # MariaDB 12 has several values that mean read-only, such as `NO_LOCK`.
+        is_read_only = str(self.execute(self.read_only_query).rows[0][0]).lower() not in ("off", "0")
         return "standby" if is_read_only or self.options["primary"] not in ("", self.host) else PRIMARY
 
     def transaction(self, steps: Iterable[list[Any]]) -> list[list[Any]]:
@@ -112,9 +114,11 @@ class SqlSession(ABC):
         is_standby = self.options["has_standbys"] and self.role() != PRIMARY
         is_committing = False
         try:
-            self.begin(level_on_standby(level) if is_standby else level, is_standby)
+            self.begin(level_on_standby(level) if is_standby else level)
             done = []
             for position, step in enumerate(itertools.chain(first, remaining)):
+                if is_standby and step[0] not in ("r", "find"):  # TiDB rejects `START TRANSACTION READ ONLY`
+                    raise Rejected(_READ_ONLY_TRANSACTION, "a standby is read-only")
                 done.append([step[0], step[1], self._perform(position, step)])
                 time.sleep(random.uniform(0, 2 * pause_seconds))
             is_committing = True
@@ -173,13 +177,14 @@ class SqlSession(ABC):
 
     def _value_of(self, expression: str) -> str:
         try:
-            return str(self.execute(f"SELECT {expression}").rows[0][0])
+            value = self.execute(f"SELECT {expression}").rows[0][0]
         except Rejected:
             return ""
+        return "" if value is None else str(value)
 
     def _offers(self, level: str) -> bool:
         try:
-            self.begin(level, is_read_only=False)
+            self.begin(level)
             self.execute(f"UPDATE {TABLES[0]} SET sk = id WHERE id = ''")
         except Rejected:
             return False

@@ -21,8 +21,8 @@ URL = "postgresql://ann@localhost/shop"
 class ScriptedSession(SqlSession):
     default_port, rollback_codes, read_only_query = 5432, ("40001",), "is read-only"
 
-    def __init__(self, code_by_word=None, is_standby=False):
-        self.sent, self._code_by_word, self._is_standby = [], code_by_word or {}, is_standby
+    def __init__(self, code_by_word=None, read_only=0):
+        self.sent, self._code_by_word, self._read_only = [], code_by_word or {}, read_only
         self.options = {"url": URL, "port": None, "secrets": {}, "sessions": [], "primary": "", "has_standbys": True}
         self.options |= {
             "isolation": "serializable",
@@ -37,12 +37,12 @@ class ScriptedSession(SqlSession):
 
     def close(self): ...
 
-    def begin(self, level, is_read_only):
+    def begin(self, level):
         self.sent.append(level)
 
     def execute(self, statement):
         if statement == self.read_only_query:
-            return StatementResult(1, [[int(self._is_standby)]])
+            return StatementResult(1, [[self._read_only]])
         self.sent.append(word := statement.split()[0])
         if word in self._code_by_word:
             raise Rejected(self._code_by_word[word], "no")
@@ -61,15 +61,44 @@ def test_an_error_at_commit_is_definite_only_if_its_code_says_so(code_by_word, e
 
 
 @pytest.mark.parametrize(
-    ("key", "is_standby", "level"),
-    [("x", False, "serializable"), ("x@rc", True, "read committed"), ("x@s", True, "repeatable read")],
+    ("key", "read_only", "level"),
+    [
+        ("x", 0, "serializable"),
+        ("x@s", "OFF", "serializable"),
+        ("x@rc", 1, "read committed"),
+        ("x@s", "on", "repeatable read"),
+        ("x@s", "NO_LOCK_NO_ADMIN", "repeatable read"),
+    ],
 )
-def test_the_level_follows_from_the_key_and_the_role(key, is_standby, level):
-    session = ScriptedSession(is_standby=is_standby)
+def test_the_level_follows_from_the_key_and_the_role(key, read_only, level):
+    session = ScriptedSession(read_only=read_only)
     assert session.transaction([["r", key, None]]) == [["r", key, None]]
     assert session.sent == [level, "SELECT", "COMMIT"]
 
 
+def test_no_write_is_sent_to_a_standby():
+    session = ScriptedSession(read_only=1)
+    with pytest.raises(RolledBack, match="read-only"):
+        session.transaction([["r", "x@rc", None], ["append", "x@rc", 1]])
+    assert session.sent == ["read committed", "SELECT", "ROLLBACK"]
+
+
+def test_no_other_address_takes_the_place_of_the_replica(monkeypatch):
+    psycopg = pytest.importorskip("psycopg")
+    from rashomon.systems.postgresql_url import PostgreSQLSession
+
+    def connect(**login):
+        raise psycopg.OperationalError(f"host={login['host']} hostaddr={login['hostaddr']!r}")
+
+    monkeypatch.setattr(psycopg, "connect", connect)
+    session = PostgreSQLSession()
+    session.options = {"url": f"{URL}?hostaddr=127.0.0.1", "port": None, "secrets": {}}
+    with pytest.raises(ConnectionError, match="host=n2 hostaddr=''"):
+        session.connect("n2", 1)
+
+
+TIDB = {"version()": "8.0.11-TiDB-v7.5.0", "@@tidb_txn_mode": "optimistic", "@@tidb_disable_txn_auto_retry": "1"}
+SNAPSHOTS = {"@@innodb_snapshot_isolation": "1"}
 INNODB = {"version()": "10.11.19-MariaDB", "@@innodb_page_size": "16384", "@@default_storage_engine": "InnoDB"}
 
 
@@ -80,12 +109,17 @@ INNODB = {"version()": "10.11.19-MariaDB", "@@innodb_page_size": "16384", "@@def
         ("postgresql", {"version()": "CockroachDB CCL v24"}, True, ("snapshot-isolation", "serializable")),
         ("postgresql", {"version()": "Other 1.0"}, False, ("read-uncommitted", "read-uncommitted")),
         ("mysql", INNODB, False, ("read-committed", "serializable")),
-        ("mysql", INNODB | {"@@innodb_snapshot_isolation": "1"}, True, ("snapshot-isolation", "read-committed")),
+        ("mysql", INNODB | SNAPSHOTS | {"@@wsrep_on": "1"}, True, ("snapshot-isolation", "read-committed")),
+        ("mysql", INNODB | SNAPSHOTS | {"@@wsrep_on": "0"}, True, ("read-uncommitted", "read-uncommitted")),
+        ("mysql", INNODB | {"@@group_replication_group_name": "a"}, True, ("read-committed", "read-committed")),
+        ("mysql", TIDB, True, ("snapshot-isolation", None)),
+        ("mysql", TIDB | {"@@tidb_disable_txn_auto_retry": "0"}, True, ("read-committed", None)),
+        ("mysql", TIDB | {"@@tidb_txn_mode": "pessimistic"}, True, ("read-committed", None)),
     ],
 )
 def test_promises(scheme, values, has_several_writers, promises):
     _, levels = promises_of(scheme, lambda expression: values.get(expression, ""), has_several_writers)
-    assert (levels["repeatable read"], levels["serializable"]) == promises
+    assert (levels["repeatable read"], levels.get("serializable")) == promises
 
 
 def describe(directory, sql=None, **keys):
