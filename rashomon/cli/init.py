@@ -119,10 +119,11 @@ def init_command(
         raise BadInput("--examples learns the requests of a store: leave out --recording and --client")
     if program and not examples:
         raise BadInput("--command needs examples that call the program: add --examples README.md")
-    if client and is_sql_url(client):
+    is_sql = is_sql_url(client or "")
+    if client and is_sql:
         check_url(client, is_running=bool(addresses))
     try:
-        start = _read_file(compose_file, replicas) if compose_file else _prompt_for_setup(script, addresses)
+        start = _read_file(compose_file, replicas, is_sql) if compose_file else _prompt_for_setup(script, addresses)
         name = _prompt("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
         if recordings:
@@ -309,19 +310,19 @@ def _last_number(text: str) -> int | None:
     return int(match[1]) if match else None
 
 
-def _read_file(path: Path, replicas: str | None) -> ReplicaSetup:
-    return setup_from_start_lines(path) if has_start_lines(path) else _read_compose_file(path, replicas)
+def _read_file(path: Path, replicas: str | None, is_sql: bool) -> ReplicaSetup:
+    return setup_from_start_lines(path) if has_start_lines(path) else _read_compose_file(path, replicas, is_sql)
 
 
 # Compose files
 
 
-def _read_compose_file(path: Path, replicas: str | None) -> ReplicaSetup:
+def _read_compose_file(path: Path, replicas: str | None, is_sql: bool) -> ReplicaSetup:
     """Print the roles of the services in a compose file, and choose the replicas. Raises `BadInput`."""
     project = Project(path, _split(replicas or ""))
     guess = Guess(project.services.values())
     click.echo("\n".join([f"Guessed from {path}:", *describe_services(guess)]))
-    default = ",".join(service.name for service in guess.replicas)
+    default = ",".join(service.name for service in (guess.sql_replicas if is_sql else guess.replicas))
     names = list(dict.fromkeys(_split(_prompt("Services that clients talk to", replicas, default))))
     if unknown := [name for name in names if name not in project.services]:
         raise BadInput(f"{path} has no service {unknown[0]!r}: it has {', '.join(project.services)}")

@@ -17,7 +17,7 @@ from rashomon.cli.compose.peers import (
 from rashomon.cli.compose.ports import database_port
 from rashomon.harness.systems.compose import images
 from rashomon.harness.systems.compose.format import ComposeService, as_list, as_mapping
-from rashomon.harness.systems.compose.roles import Role, database_of, role_of, words_of
+from rashomon.harness.systems.compose.roles import Role, database_of, is_sql_database, role_of, words_of
 
 Group = list[ComposeService]
 """Services that run the same server."""
@@ -71,6 +71,17 @@ class Guess:
         if "fpm" in best[0].base_image and not re.search("nginx|apache", best[0].base_image):
             return next((group for group in self.candidates if self.roles[group[0].name] is Role.PROXY), best)
         return best
+
+    @property
+    def sql_replicas(self) -> Group:
+        """The most likely replicas for an SQL client. A cluster of an unknown image may be a database too."""
+        if self.roles[self.replicas[0].name] is Role.UNKNOWN:
+            return self.replicas
+        servers = (group for group in self.candidates if group[0] in self.databases)
+        return next(
+            (group for group in servers if is_sql_database(group[0]) or _title(group[0]) == "CockroachDB"),
+            self.replicas,
+        )
 
     @property
     def is_certain(self) -> bool:

@@ -159,9 +159,9 @@ class Login:
         return f"MYSQL_TCP_PORT={ports[0]} {self.query(self.create_table)}"
 
 
-def login_of(service: ComposeService, project: Project, client: str | None = None) -> Login:
+def login_of(service: ComposeService, project: Project, client: str | None = None, wanted_user: str = "") -> Login:
     """Return the login of `client`, or of the service's usual client. If the client cannot use the service's password,
-    only `source` is set.
+    only `source` is set. Of several accounts, that of `wanted_user` is preferred.
     """
     database = database_of(service)
     client = client or (database.client if database else "")
@@ -180,7 +180,7 @@ def login_of(service: ComposeService, project: Project, client: str | None = Non
         return Login(client, source=next(iter(_ANY_PASSWORD.findall(service.settings)), ""))
     if client == "postgresql":
         logins += _patroni_logins(service)
-    return next((login for login in logins if login.source), logins[0])
+    return next((login for login in logins if login.source and wanted_user in ("", login.user)), logins[0])
 
 
 def sentinel_login(service: ComposeService, project: Project) -> Login:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import tempfile
+from collections import ChainMap
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -34,6 +35,8 @@ URL_BY_CLIENT = {"postgresql": "postgresql://postgres@localhost/postgres", "mari
 """What the names of built-in clients mean with start lines, which do not create the table of such a client."""
 _PORT_BY_SCHEME = {"postgresql": 5432, "mysql": 3306}
 _VARIABLE_BY_SCHEME = {"postgresql": "PGPASSWORD", "mysql": "MYSQL_PWD"}
+_SPARE_VARIABLE = "RASHOMON_SQL_PASSWORD"
+_CLIENT_BY_SCHEME = {"postgresql": "postgresql", "mysql": "mariadb"}
 _SESSIONS_BY_SCHEME = {
     "postgresql": "[SET synchronous_commit = on, SET synchronous_commit = local]",
     "mysql": "[SET SESSION innodb_lock_wait_timeout = 2]",
@@ -82,12 +85,12 @@ def client_from_url(text: str, start: ReplicaSetup, port: int | None) -> NewClie
         section["primary"] = survey.writers[0]
     client = NewClient("", remarks=[visible(redact(line)) for line in _describe(survey)], is_complete=True)
     if password:
-        variable = _variable_of_service(start, password)
-        section["password_variable"] = variable or usual_variable
-        client.variables = {usual_variable: password}
-        if not variable and os.environ.get(usual_variable) != password:
-            client.remarks.append(f"Before a run, set the environment variable {usual_variable} to the password.")
-            client.unset_variables = [usual_variable]
+        variable, is_set = _password_variable(start, password, usual_variable)
+        section["password_variable"] = variable
+        client.variables = {variable: password}
+        if not is_set:
+            client.remarks.append(f"Before a run, set the environment variable {variable} to the password.")
+            client.unset_variables = [variable]
     if (survey.separate and len(members) == 1) or (others and "run" in start.keys):
         client.missing.append(
             f"A write to {survey.writers[0]} has not reached {join_names(others)}: add the steps that set up the "
@@ -124,15 +127,25 @@ def _survey(keys: Mapping[str, Any], likely_ports: list[int], secrets: Mapping[s
 
 def _password_of_service(start: ReplicaSetup, url: DatabaseUrl) -> str:
     """Return the password that a Compose file sets for the user of the URL, or an empty string."""
-    login = login_of(start.compose.replicas[0], start.compose.project) if start.compose else None
-    return login.password if login and login.user in ("", url.user) else ""
+    if not start.compose:
+        return ""
+    client = _CLIENT_BY_SCHEME[url.scheme]
+    logins = (login_of(service, start.compose.project, client, url.user) for service in start.compose.replicas)
+    return next((login.password for login in logins if login.password and login.user == url.user), "")
 
 
-def _variable_of_service(start: ReplicaSetup, password: str) -> str:
-    """Return a variable of the replicas' services that has the password, or an empty string."""
+def _password_variable(start: ReplicaSetup, password: str, usual_variable: str) -> tuple[str, bool]:
+    """Return the variable from which a run can take the password, and whether it already has that value.
+
+    A run prefers the value of the first service that has the variable, such as the `PGPASSWORD` of a standby.
+    """
     services = start.compose.replicas if start.compose else ()
-    names = (name for service in services for name, value in service.environment.items() if value == password)
-    return next((name for name in names if "PASS" in name.upper() or "PWD" in name.upper()), "")
+    of_services = ChainMap(*(dict(service.environment) for service in services))
+    for name, value in of_services.items():
+        if value == password and ("PASS" in name.upper() or "PWD" in name.upper()):
+            return name, True
+    name = _SPARE_VARIABLE if usual_variable in of_services else usual_variable
+    return name, os.environ.get(name) == password
 
 
 def _section_text(section: Mapping[str, Any], scheme: str, has_standbys: bool) -> str:

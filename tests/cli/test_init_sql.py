@@ -1,0 +1,66 @@
+"""What `rashomon init --client URL` takes from a compose file. The survey of the running cluster is replaced."""
+
+from __future__ import annotations
+
+import pytest
+
+from rashomon.cli.new_system import sql
+from rashomon.examples.sql_survey import SqlSurvey
+from tests.cli.test_init import written
+from tests.cli.test_init_compose import directory, said  # noqa: F401
+
+POSTGRESQL = "postgresql://postgres@localhost/postgres"
+
+
+@pytest.fixture(autouse=True)
+def surveyed_secrets(monkeypatch):
+    seen = {}
+
+    def survey(keys, likely_ports, secrets):
+        seen.update(secrets)
+        ports = {f"n{number + 1}": likely_ports[0] for number in range(len(keys["replicas"]))}
+        return SqlSurvey(ports, ["n1"], levels={"serializable": "serializable"})
+
+    monkeypatch.setattr(sql, "_survey", survey)
+    monkeypatch.setattr(sql, "require_software", lambda needs: None)
+    for name in ("PGPASSWORD", "MYSQL_PWD"):
+        monkeypatch.delenv(name, raising=False)
+    return seen
+
+
+def test_the_replicas_are_the_database_and_not_its_application():
+    services = """
+        app: {image: shop, ports: ["8000:8000"], depends_on: [db-primary]}
+        db-primary: {image: "postgres:16"}
+        db-replica: {image: "postgres:16", depends_on: [db-primary]}
+    """
+    said(services, None, "--client", POSTGRESQL)
+    assert written("store")[1].description.replicas == ["db-primary", "db-replica"]
+
+
+MYSQL = "image: mysql, environment: {MYSQL_ROOT_PASSWORD: pw-0, MYSQL_USER: ann, MYSQL_PASSWORD: pw-1}"
+
+
+@pytest.mark.parametrize(
+    ("service", "url", "secrets"),
+    [
+        (MYSQL, "mysql://root@localhost/shop", {"password": "pw-0"}),
+        (MYSQL, "mysql://ann@localhost/shop", {"password": "pw-1"}),
+        (MYSQL, "mysql://bob@localhost/shop", {}),
+        ("image: acme/node, environment: {PATRONI_SUPERUSER_PASSWORD: pw-2}", POSTGRESQL, {"password": "pw-2"}),
+    ],
+)
+def test_init_and_runs_use_the_password_of_the_user_in_the_url(service, url, secrets, surveyed_secrets):
+    said(f"node1: {{{service}}}\nnode2: {{{service}}}", None, "--client", url)
+    assert surveyed_secrets == written("store")[1].client_options["secrets"] == secrets
+
+
+def test_the_variable_of_a_standby_does_not_replace_the_password(monkeypatch):
+    services = """
+        db-primary: {image: "postgres:16"}
+        db-replica: {image: "postgres:16", environment: {PGPASSWORD: pw-0}, depends_on: [db-primary]}
+    """
+    output = said(services, None, "--client", "postgresql://ann:pw-1@localhost/shop")
+    assert "export RASHOMON_SQL_PASSWORD=" in output
+    monkeypatch.setenv("RASHOMON_SQL_PASSWORD", "pw-1")
+    assert written("store")[1].client_options["secrets"] == {"password": "pw-1"}
