@@ -55,6 +55,11 @@ def test_a_brief_part_has_only_the_first_paragraph_of_its_docstring() -> None:
     assert "fsync" not in parts.sections(FAULTS, brief=["kill"]).split("## `kill`")[1].split("| Option")[0]
 
 
+def test_the_options_of_a_part_can_be_listed_with_only_their_defaults() -> None:
+    section = parts.sections(FAULTS, defaults_only=["kill"]).split("## `kill`")[1].split("## `")[0]
+    assert "Options: `target: one`, `power: false`" in section and "| Option" not in section
+
+
 class Base:
     """A base class."""
 
@@ -69,6 +74,9 @@ class Base:
 def test_only_the_listed_members_of_a_class_are_published() -> None:
     assert list(python_api.describe(Base, ["step"])) == snapshot(
         ["A base class.", "- `step(state, *, twice=False) -> int`: Users implement this."]
+    )
+    assert list(python_api.describe(Base, ["step"], is_detailed=False)) == snapshot(
+        ["A base class.", "```text\nstep(state, *, twice=False) -> int\n```"]
     )
     with pytest.raises(ValueError, match="Base has no documented member stepp"):
         list(python_api.describe(Base, ["stepp"]))

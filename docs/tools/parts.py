@@ -47,10 +47,12 @@ def sections(
     facts: Callable[[Any], Iterable[str]] = lambda kind: (),
     general: Collection[str] = (),
     brief: Collection[str] = (),
+    defaults_only: Collection[str] = (),
 ) -> str:
     """Format a section for each built-in part, with its facts, its docstring and its options.
 
-    The parts in `brief` get only the first paragraph of their docstring.
+    The parts in `brief` get only the first paragraph of their docstring. For the parts in `defaults_only`, the options are
+    listed with their defaults, and their descriptions are left to `rashomon list`.
 
     Each option is described once: under "Shared options", or in the section of the first part that has it. Other sections
     link there, and give their own default. The options in `general` count as shared although their wording varies.
@@ -68,6 +70,8 @@ def sections(
             link = _SHARED_LINK if row.name in general else links_by_meaning.get(meaning)
             if row.description.startswith("The weight of "):
                 link = "[Weights](#shared-options)"
+            if name in defaults_only:
+                link = "Options"
             if link:
                 default = row.default and f": {row.default.strip('`')}"
                 defaults_by_link.setdefault(link, []).append(f"`{row.name}{default}`")

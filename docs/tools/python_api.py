@@ -82,10 +82,11 @@ SECTIONS = {
 BRIEF = frozenset({
     "CampaignResults.assert_as_expected", "CampaignResults.client_bugs", "RunResult", "ClusterResult.assert_valid",
     "Recorder", "CheckResult.assert_valid", "Finding.sentence", "Finding.minimal", "Limits", "Model.problem", "Protocol",
-    "Protocol.on_change", "Io", "Io.state_changed", "Request", "Status", "Outcome", "Protocol.status",
-    "Invariants", "Machine", "Machine.problem", "System",
-    "Workload", "Fault",
+    "Io", "Request", "Status", "Outcome", "Invariants", "Machine", "System", "Workload", "Fault",
 })  # fmt: skip
+
+# The sections for authors of new parts. They list the stable members, and leave their descriptions to `help()`.
+DECLARATIONS_ONLY = ("Protocols", "State machines", "Workloads", "Faults")
 
 # The exported names that the page only lists.
 SUPPORTING = (
@@ -102,13 +103,14 @@ def public_names() -> str:
     parts = []
     for title, members_by_name in SECTIONS.items():
         parts.append(f"## {title}")
+        is_detailed = title not in DECLARATIONS_ONLY
         for name, members in members_by_name.items():
-            parts += [f"### `{name}`", *describe(getattr(rashomon, name), members.split())]
+            parts += [f"### `{name}`", *describe(getattr(rashomon, name), members.split(), is_detailed=is_detailed)]
     supporting = f"`help()` describes these classes: {', '.join(f'`{name}`' for name in SUPPORTING)}."
     return "\n\n".join(filter(None, [*parts, "## Supporting classes", supporting]))
 
 
-def describe(value: Any, members: Sequence[str]) -> Iterator[str]:
+def describe(value: Any, members: Sequence[str], *, is_detailed: bool = True) -> Iterator[str]:
     """Format a function, or a class with the named members. Raises `ValueError` if the class lacks a member."""
     if inspect.isfunction(value):
         definition = ast.parse(textwrap.dedent(inspect.getsource(value))).body[0]
@@ -124,7 +126,10 @@ def describe(value: Any, members: Sequence[str]) -> Iterator[str]:
             items[method.name] = _signature(method), docstring
     if missing := set(members) - set(items):
         raise ValueError(f"{kind.name} has no documented member {', '.join(sorted(missing))}")
-    yield "\n\n".join(_item(items[name][0], _text(f"{kind.name}.{name}", items[name][1])) for name in members)
+    if is_detailed:
+        yield "\n\n".join(_item(items[name][0], _text(f"{kind.name}.{name}", items[name][1])) for name in members)
+    elif members:
+        yield code_block([items[name][0] for name in members])
 
 
 def _text(name: str, docstring: str | None) -> str:

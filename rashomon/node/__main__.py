@@ -1,6 +1,17 @@
 """`python -m rashomon.node` runs one replica as a separate process.
 
-`docs/reference/http.md` lists its arguments and exit codes.
+    RASHOMON_TOKEN=secret python -m rashomon.node --id n1 --port 20001 --control-port 20002 --data DIR
+
+All replicas of a cluster need the same token. The replica logs to standard error. If it exits with an error, its last
+line says why. The exit codes are:
+
+- 0: SIGTERM, SIGINT, `/control/shutdown`, or the end of standard input
+- 2 or 3: invalid arguments, or an unusable port, directory or token
+- 4: The journal or the saved settings are corrupt.
+- 5: A handler of the protocol raised an exception.
+- 6: The journal could not be written.
+- 7: The journal is corrupt, and the replica itself synced it in that state. This is detected only with
+  `--record-syncs`.
 """
 
 from __future__ import annotations

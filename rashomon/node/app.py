@@ -1,4 +1,46 @@
-"""The replica's two HTTP services, as described in `docs/reference/http.md`: one for clients and peers, one for the harness."""
+"""The replica's two HTTP services: one for clients and peers, and one for the harness.
+
+`docs/reference/http.md` describes the public port.
+
+Control port:
+
+The harness connects to this port directly. It also serves `/status`, `/ping` and `/kv/KEY`.
+
+- `POST /control/provision`, with the body described below, returns 204. The replica deletes the data of earlier runs,
+  and remembers the settings across restarts.
+- `POST /control/clock`, with the body `{"offset_seconds", "rate"}`, returns 204
+- `POST /control/members`, with the body `{"f": "join" or "leave", "replica", "timeout_seconds"}`, returns the same as
+  for `/op`
+- `POST /control/ping`, with the body `{"peer", "timeout_seconds"}`, returns `{"outcome", "seconds", "detail"}`. The
+  replica sends one `GET /ping` over its link to the peer. `outcome` is `ok`, `timeout`, `refused` or `closed`.
+- `POST /control/log-messages`: `{"time"}`, in nanoseconds of the monotonic clock. Until the next run, the replica logs
+  the latest 16 to 32 MB of the messages that it sends and receives.
+- `POST /control/logged-messages`: That log, which Rashomon uses to explain findings.
+- `POST /control/shutdown`: 204, after which the process exits
+
+The body of `/control/provision` has these fields:
+
+- `run`, `seed`: The identifier and the seed of the run.
+- `protocol`, `machine`: The protocol and the state machine.
+- `options`: Optional. The options of the protocol.
+- `replicas`: The names of all replicas: `["n1", "n2", "n3"]`.
+- `peers`: The URL of each peer: `{"n2": "http://127.0.0.1:21012"}`.
+- `bugs`: Optional. The seeded bugs to switch on: `["sync-skipped"]`.
+- `parts`: Optional. The part of each replica: `{"n4": "spare"}`.
+- `newcomer`: Optional. If true, the replica must join the cluster before it counts as a member.
+- `acts`: Optional. If true, the replica records its actions in `acts.jsonl`, so that invariants can be checked.
+
+Status:
+
+`GET /status` returns an object with these fields:
+
+    {"id", "run", "protocol", "machine", "role", "leader", "term", "log_index", "commit_index", "digest", "details",
+     "host": {"mailbox", "handled", "open_requests", "journal_bytes", "journal_records", "syncs", "role_seconds",
+              "uptime_seconds", "clock": {"offset_seconds", "rate"}, "clock_seconds",
+              "links": {"n2": {"sent", "delivered", "dropped", "queued"}}}}
+
+The protocol's fields are null until the replica is provisioned.
+"""
 
 from __future__ import annotations
 

@@ -273,7 +273,7 @@ def _seconds_left(deadline: float) -> float:
 
 
 class PingResult(TypedDict):
-    """The result of one ping, as described in `docs/reference/http.md`."""
+    """The result of one ping, as described in `rashomon.node.app`."""
 
     outcome: Literal["ok", "timeout", "refused", "closed"]
     seconds: float

@@ -1,4 +1,4 @@
-"""The replica's two HTTP services do what `docs/reference/http.md` says. No server is started."""
+"""The replica's two HTTP services do what `docs/reference/http.md` and `rashomon.node.app` say. No server is started."""
 
 from __future__ import annotations
 

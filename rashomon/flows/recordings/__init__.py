@@ -13,4 +13,16 @@ finders.py         the trials of one pair, or of one interrupted request
 coverage.py        which requests were replayed and tested
 rounds.py          the order of the flows, and their time
 search.py          the whole search of one run
+
+Limits of the comparisons:
+
+- A table of login sessions is not compared. A table holds login sessions if it gets a row without amounts for a new
+  cookie.
+- An update that only stores the current time is not compared if a successful read sets that time too, if it replaces a
+  time of the same run, or if a login or a repeated request stores it before its other changes.
+- After a fault, a table that logs each request's path, or that reads and writes change alike, is not compared either.
+- Columns that the server itself only writes more than 0.3 seconds after a response are ignored, and listed. Set
+  `quiet_seconds` to wait for them. Workers in other services are waited for.
+- If Docker cannot list a container's changed files within 30 seconds, a note names a possible SQLite database there.
+  The verdict is then `unknown` only if a writing request succeeds without changing a row.
 """

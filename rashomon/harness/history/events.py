@@ -31,6 +31,10 @@ injected or healed.
 
 All other events are notes by the harness, such as `{"process": "harness", "f": "note", "value": "n2 crashed: exit code 5"}`.
 A note can name the `replica` that it concerns. Notes also mark the end of the workload and the start of the final reads.
+
+The completion of a triggered fault has its `trigger` event and `after_ms`. In a cluster with network namespaces, the
+completion of `heal` counts the packets that the fault affected, as in `"packets": {"n1->n2": {"lost": 38}}`. A note
+with `f: died` reports a replica that exited although no fault had killed it.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Sends requests to the control port of a built-in replica, directly and never through a proxy.
 
-docs/reference/http.md describes the requests. This module uses only the standard library's HTTP client, because importing
+`rashomon.node.app` describes the requests. This module uses only the standard library's HTTP client, because importing
 `requests` would take longer than the rest of `rashomon status`.
 """
 

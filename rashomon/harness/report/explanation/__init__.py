@@ -23,4 +23,13 @@ For real replicas, and servers in virtual time:
 - `repeated_writes.py` explains a write that took effect twice, and `failed_starts.py` a crash during a restart.
 
 `request_steps.py` explains the findings about an application instead, with the step of a request that caused them.
+
+A headline names a cause only if it made the difference. An early acknowledgment is not named if a majority had the
+write before the read, and an outdated copy does not explain why a write is gone. For a lost write, the lines may
+therefore describe a later read than the proof does. Of several proofs of the same damage, the best explained comes
+first.
+
+*Never received* means that nothing arrived from a replica with the value, or that all sampled writes without faults
+were visible on their way there (except for keys of which it keeps no copy), and nothing arrived that looks like a
+snapshot. Otherwise the line says that a message may have hidden the value.
 """

@@ -37,4 +37,11 @@ as TCP segments over its own network. The kernel still provides buffers, `poll`,
 descriptor has to be emulated. Loopback TCP would not do, because its timers and its deferred delivery follow real time.
 The client class runs under the same tracer. One test program runs on the real kernel and under the tracer, and must
 observe the same.
+
+With one CPU, a Go server also differs in these ways:
+
+- It does nothing else during a short sync, and its consecutive writes arrive together.
+- While it is idle, its timers fire together every 10 ms, so a faster ticker loses ticks.
+- Its loopback connections to itself have no latency and buffer at most 128 KiB, and a reset looks like a close.
+- `GOGC` is 400 unless you set it.
 """
