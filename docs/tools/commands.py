@@ -20,6 +20,8 @@ _USUAL_EXIT_CODES = tuple(f"Exit codes: 0 {meaning}" for meaning in ("as expecte
 _GUIDES = {
     "init": "tutorial/test-your-service.md",
     "up": "how-to/inject-faults-by-hand.md",
+    "fault": "how-to/inject-faults-by-hand.md",
+    "convert": "reference/history-formats.md#convert-between-formats",
     "heal": "how-to/inject-faults-by-hand.md#heal",
     "selftest": "how-to/write-a-protocol.md#run-the-self-test",
     "explore": "how-to/explore-a-real-system.md",
@@ -36,8 +38,12 @@ _GUIDES = {
     "availability": "course/availability.md",
 }
 
-# The commands that study Rashomon's own protocols, or that follow Maelstrom's command line. Their options are left to `--help`.
-_WITHOUT_OPTIONS = ("selftest", "cost", "availability", "maelstrom test", "maelstrom challenge", "maelstrom serve")
+# The commands whose options are left to `--help`. They study Rashomon's own protocols, follow Maelstrom's command line, or have
+# a guide that shows their options.
+_WITHOUT_OPTIONS = (
+    "selftest", "cost", "availability", "maelstrom test", "maelstrom challenge", "maelstrom serve", "compare", "convert",
+    "doctor", "serve", "isolation", "up", "status", "logs",
+)  # fmt: skip
 
 
 def command_overview() -> str:

@@ -33,6 +33,9 @@ _TUNING_OPTIONS = frozenset({
     "keys_at_once", "mixed_keys",
 })  # fmt: skip
 
+# The options of checkers that Rashomon fills in itself.
+_GENERATED_OPTIONS = frozenset({"reason", "sql"})
+
 _SHARED_LINK = "[Shared options](#shared-options)"
 _TARGET_LIST = re.compile(r": `one` \(chosen at random\), .*, such as `spare`")
 
@@ -101,7 +104,8 @@ def _shared_options(registry: Registry, general: Collection[str]) -> list[tuple[
 
 def _rows(kind: Any) -> list[OptionRow]:
     options = getattr(kind, "Options", None)
-    rows = [row for row in option_rows(options) if row.name not in _TUNING_OPTIONS] if options else []
+    omitted = _TUNING_OPTIONS | _GENERATED_OPTIONS
+    rows = [row for row in option_rows(options) if row.name not in omitted] if options else []
     return [row._replace(description=_TARGET_LIST.sub(": see [Targets](#targets)", row.description)) for row in rows]
 
 

@@ -86,7 +86,7 @@ BRIEF = frozenset({
 })  # fmt: skip
 
 # The sections for authors of new parts. They list the stable members, and leave their descriptions to `help()`.
-DECLARATIONS_ONLY = ("Protocols", "State machines", "Workloads", "Faults")
+DECLARATIONS_ONLY = ("Protocols", "State machines", "Systems and clients", "Workloads", "Faults")
 
 # The exported names that the page only lists.
 SUPPORTING = (

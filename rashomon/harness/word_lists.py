@@ -38,7 +38,7 @@ ACCOUNT_CHANGE = re.compile(r"\b(regist\w+|sign ?up|reset|change|forgot|settings
 
 
 class WordRule(NamedTuple):
-    """A rule as the reference describes it."""
+    """Documents the effect of some of the patterns above."""
 
     subject: str
     effect: str

@@ -19,4 +19,8 @@ Design decisions:
 copied, merged and deleted with ordinary tools, and its cache is optional. A run locks its directory while it is in
 progress. The operating system releases the lock if the process dies, so a killed run is never shown as running for
 long.
+
+A finding is marked *new* if no earlier run of the same case in this directory showed the anomaly, with any seed. It is
+*no longer seen* once every seed that showed it has had a `valid` run. A valid run with another seed does not count,
+because most findings need a particular schedule. To clear a finding of a simulated exploration, replay its saved run.
 """

@@ -13,10 +13,10 @@ The harness connects to this port directly. It also serves `/status`, `/ping` an
   for `/op`
 - `POST /control/ping`, with the body `{"peer", "timeout_seconds"}`, returns `{"outcome", "seconds", "detail"}`. The
   replica sends one `GET /ping` over its link to the peer. `outcome` is `ok`, `timeout`, `refused` or `closed`.
-- `POST /control/log-messages`: `{"time"}`, in nanoseconds of the monotonic clock. Until the next run, the replica logs
-  the latest 16 to 32 MB of the messages that it sends and receives.
-- `POST /control/logged-messages`: That log, which Rashomon uses to explain findings.
-- `POST /control/shutdown`: 204, after which the process exits
+- `POST /control/log-messages` returns `{"time"}`, in nanoseconds of the monotonic clock. Until the next run, the replica
+  logs the latest 16 to 32 MB of the messages that it sends and receives.
+- `POST /control/logged-messages` returns that log, which Rashomon uses to explain findings.
+- `POST /control/shutdown` returns 204, after which the process exits
 
 The body of `/control/provision` has these fields:
 
@@ -40,6 +40,28 @@ Status:
               "links": {"n2": {"sent", "delivered", "dropped", "queued"}}}}
 
 The protocol's fields are null until the replica is provisioned.
+
+Operations:
+
+The body of `POST /op` has these fields:
+
+- `id`: Optional. A number that is new for each request, even for a retry. The response repeats it.
+- `run`: The run that the replica was provisioned for.
+- `client`, `sequence`: The client and the number of its operation. A retry uses the same values.
+- `operation`: `{"f", "key", "value"}`: the function and its arguments.
+- `timeout_seconds`: How long the replica waits for a result. Values above 30 count as 30.
+
+The response is `{"id", "type": "ok", "result"}` on success. Otherwise it is `{"id", "type", "error", "leader"}`, where
+`type` is `fail` or `info`. `info` means that there was no result within `timeout_seconds`, so the outcome is unknown.
+`fail` means that the operation definitely had no effect, and the HTTP status gives the reason:
+
+- 200: The protocol rejected the operation.
+- 400: The request is malformed, or the function is unknown.
+- 409: The request belongs to another run.
+- 503: The replica is not provisioned, or is too busy. At most 224 operations can wait at once.
+
+If a response has a different `id` than the request, it belongs to an earlier request. Treat the outcome as `info`, and
+close the connection.
 """
 
 from __future__ import annotations

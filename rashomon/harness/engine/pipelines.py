@@ -2,6 +2,14 @@
 
 `set -o pipefail` cannot do this: dash may lack it, and it does not tell a `grep` without a match from a failed query. So
 each command before a `|` gets a trap that prints an unexpected exit code. The script's output and exit code stay the same.
+
+The following are not failures:
+
+- exit code 1 of a command that searches or compares, such as `grep`, `pgrep`, `diff` or `test`, and `ls PATTERN
+  2>/dev/null`;
+- a pipe that its reader has closed, as `head -1` does;
+- the condition of a `while` or `until` loop;
+- a command that is written as `{ COMMAND || true; } | ...`.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Lines that differ only in numbers are of the same kind. A kind is new if no replica logged it before the clients
 started.
+
+At most 4 MB of each log are read. Warnings that began before the first successful operation are listed last, because a
+replica may still have been starting.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Tracks how each replica responds to clients, so that final reads know which replicas to wait for."""
+"""Tracks how each replica responds to clients, so that final reads know which replicas to wait for.
+
+A standby is recognized only in a system with a `leader_role` or a single writer, by the errors that replicas without
+any successful operation returned before the first fault. In any system, a replica that has refused every read needs no
+final read.
+"""
 
 from __future__ import annotations
 

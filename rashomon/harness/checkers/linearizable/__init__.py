@@ -19,7 +19,25 @@ Design decisions:
 
 **Fast algorithms come first, and a search is the fallback.** Most models can be checked in O(n log n) if every value is
 written once, and the workloads are designed to do so. The search handles any model, within time and memory limits. Both
-are tested against brute force. docs/concepts/checker-limits.md says which histories are hard.
+are tested against brute force. docs/concepts/checker-limits.md has advice for hard histories.
+
+Most models have an algorithm that takes O(n log n) time, where n is the number of operations on the key plus the number
+of elements read. Unknown outcomes do not slow it down. The algorithm applies under these conditions:
+
+- `register`, and `kv` without append: Every value is written only once, whether by a write or a `cas`. There is no
+  delete.
+- `kv` with append: Every value is put or appended only once. The values are all strings or all arrays of plain values,
+  and none is empty. Either no value is a suffix of another, or no value is a prefix of another. There is no `cas` or
+  delete. The key starts out missing or as the empty string.
+- `queue`, `stack`, `log`: Every value is inserted only once.
+- `counter`: All nonzero additions have the same amount. Alternatively, all additions have the same sign, every
+  acknowledged addition has its result, and the sums leave no gap that an addition with an unknown outcome could fill.
+- `lock`: Every operation names its owner, and each owner has at most one pending operation.
+- `set`: Every acknowledged `add` and `remove` reports whether it changed the set. If the set is read as a whole, each
+  element is added only once, and there is no `remove` or `contains`.
+- `revisions`: The algorithm finds a contradiction, or can attribute each revision that no response accounts for to a
+  change with an unknown outcome. It tries only a few such attributions.
+- `write-once`: Always.
 """
 
 from __future__ import annotations

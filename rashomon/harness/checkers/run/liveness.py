@@ -25,6 +25,11 @@ There are five more kinds of events:
 
 Simulated runs are stricter than real runs. They also require the cluster to make progress when only a majority of the
 replicas is free of faults.
+
+Such a stall is no violation if the protocol, by design, needs one of the missing replicas. The result then gives the
+reason, and the cluster still has to recover when they return. This applies to `quorum` with a quorum larger than a
+majority, and to `partitioned` if a group has lost its majority or, with `groups: primary-backup`, every member of its
+latest view.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A model names its rule from `loss_rules.py` in the trait `lost_operations_rule`. `docs/concepts/anomalies.md` defines
 when an operation counts as lost. Apart from sorting, counting takes time linear in the number of operations.
+
+The count is a lower bound. It covers only keys that have a violation and at least two final reads, and leaves out
+writes that a later write may have overwritten. Locks and appended strings are not counted.
 """
 
 from __future__ import annotations

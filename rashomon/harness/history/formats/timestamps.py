@@ -1,4 +1,9 @@
-"""Numbers the events of a history and validates their times."""
+"""Numbers the events of a history and validates their times.
+
+Jepsen reads the clock before it records an event, so its times can run backward slightly. This is tolerated in EDN, and
+for transactions in any format. Such a file is still rejected if the time runs backward by more than a second, or if the
+times contradict the order of the lines.
+"""
 
 from __future__ import annotations
 

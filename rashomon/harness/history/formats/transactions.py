@@ -8,6 +8,13 @@ calls. The differences are:
 - The steps of an `ok` event are in its `result`, or else in its `value`.
 - A history may have only completions, and a table may have no times. It is then unknown which transactions overlapped.
 - A `StepCollector` consumes the steps during reading, because the lists that transactions read can add up to gigabytes.
+
+In Elle's histories:
+
+- The steps are taken from the `ok` event, which has the results of the reads. In an `invoke`, a read needs no value:
+  `[:r :x]`.
+- An `ok` may have more steps than its `invoke`, and may fill in the value of a write that was invoked with `nil`. It is
+  rejected if it lacks a write of its `invoke`, or changes any other written value.
 """
 
 from __future__ import annotations

@@ -32,4 +32,11 @@ first.
 *Never received* means that nothing arrived from a replica with the value, or that all sampled writes without faults
 were visible on their way there (except for keys of which it keeps no copy), and nothing arrived that looks like a
 snapshot. Otherwise the line says that a message may have hidden the value.
+
+In the trace of a program, elements in ranges, bitmaps or compressed data cannot be followed. If the trace shows no
+cause, a finding gets only the messages that its nodes exchanged during its operations. No cause is named for a finding
+that begins before the last 500,000 steps or 128 MB of messages, which is all that a trace keeps.
+
+In `results.json`, such a finding has an `explanation` with the keys `summary` (the cause), `messages` and `lines` (the
+same as text).
 """

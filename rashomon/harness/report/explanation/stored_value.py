@@ -1,4 +1,10 @@
-"""Says what the replicas' files had of a missed write when the replicas were killed. See `history/crash_files.py`."""
+"""Says what the replicas' files had of a missed write when the replicas were killed. See `history/crash_files.py`.
+
+A finding says that no file had the value, or that a file still had it, only if the search also finds the values that
+survived the kill, or if no data file had changed. The search reads text, Base64, hexadecimal, zlib and binary integers,
+in at most 8 MB for each replica. The history records which values were found, and nothing else of the files' contents.
+A failed start is blamed on a power loss only if its error names a file that has lost data.
+"""
 
 from __future__ import annotations
 
