@@ -177,6 +177,12 @@ def modules_of_command(command: str, directory: Path) -> set[str]:
 
 
 @pytest.mark.slow
+def test_a_run_imports_numpy_only_to_check_transactions() -> None:
+    program = "import sys, rashomon.cli.campaign; assert 'numpy' not in sys.modules"
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+@pytest.mark.slow
 def test_commands_for_a_running_cluster_import_nothing_that_starts_a_cluster(tmp_path: Path) -> None:
     unneeded = {*OF_RUNS.split(), "asyncio", "numpy", "rich", "rashomon.harness.checkers"}
     modules_of_command("up primary-backup --cluster local --replicas 3", tmp_path)

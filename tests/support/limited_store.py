@@ -31,7 +31,7 @@ def recover():
 
 
 def evict_above_size_of_ballast(written_key):
-    """Act like a cache whose limit is exactly the size that it had at the first small write."""
+    """Act like a cache whose limit is exactly the size that it had at the first small write of the workload."""
     size = sum(len(key) + len(str(value)) for key, value in values.items())
     if not CAPACITY.exists():
         CAPACITY.write_text(str(size))
@@ -45,7 +45,7 @@ def write(key, value):
         return 507
     if "refuses-when-just-full" in BEHAVIORS and JOURNAL.stat().st_size > 2 * LIMIT:
         return 507
-    if "evicts-when-just-full" in BEHAVIORS and not isinstance(value, str):
+    if "evicts-when-just-full" in BEHAVIORS and not isinstance(value, str) and "probe" not in key:
         evict_above_size_of_ballast(key)
     if is_full and "stalls" in BEHAVIORS and not Path("stalled").exists():
         Path("stalled").touch()

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from rashomon.harness.checkers.isolation.checker import NAME
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.level_checker import LevelChecker
 from rashomon.harness.checkers.isolation.lost_writes import LostWrite
@@ -22,7 +23,6 @@ from rashomon.harness.checkers.isolation.transactions import FAIL, INFO, NOWHERE
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.text.describe import round_times, seen
 
-NAME: Final = "isolation"
 OUTCOME_NAMES: Final = {OK: "ok", INFO: "info", FAIL: "fail"}
 LOST_WRITE: Final = "lost write"
 

@@ -12,9 +12,9 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers.isolation.checker import NAME
 from rashomon.harness.checkers.isolation.findings import (
     LOST_WRITE,
-    NAME,
     OUTCOME_NAMES,
     finding_from_lost_write,
     finding_from_proof,

@@ -63,7 +63,7 @@ def test_a_slow_restart_with_another_command_and_a_step_is_healed(tmp_path: Path
     keys["start"][0]["restart"] = "test $START = 2 && ./store 8001 one --sealed --recovery 1"
     path.write_text(yaml.safe_dump(keys))
     with live(path) as cluster:
-        cluster.client("n1", retry_seconds=0).write("x", 1).assert_ok()
+        cluster.client("n1", retry_seconds=0).read("x").assert_ok()
         with cluster.fault("kill") as fault:
             pass
         assert fault.healing.effective
