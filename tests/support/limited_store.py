@@ -30,12 +30,17 @@ def recover():
     return dict(records)
 
 
+def oldest_key():
+    """Return the oldest key of the workload. The key with which a run tests the cluster is never read again."""
+    return next((key for key in values if "probe" not in key), next(iter(values)))
+
+
 def evict_above_size_of_ballast(written_key):
     """Act like a cache whose limit is exactly the size that it had at the first small write of the workload."""
     size = sum(len(key) + len(str(value)) for key, value in values.items())
     if not CAPACITY.exists():
         CAPACITY.write_text(str(size))
-    if size > int(CAPACITY.read_text()) and (oldest := next(iter(values))) != written_key:
+    if size > int(CAPACITY.read_text()) and (oldest := oldest_key()) != written_key:
         del values[oldest]
 
 
@@ -51,9 +56,9 @@ def write(key, value):
         Path("stalled").touch()
         threading.Event().wait(6)
     if is_full and "evicts-later" in BEHAVIORS and values:
-        threading.Timer(2, values.pop, [next(iter(values)), None]).start()
+        threading.Timer(2, values.pop, [oldest_key(), None]).start()
     if is_full and "evicts" in BEHAVIORS and values:
-        del values[next(iter(values))]
+        del values[oldest_key()]
     with JOURNAL.open("a") as journal:
         journal.write(json.dumps([key, value]) + "\n")
     values[key] = value
