@@ -15,7 +15,6 @@ from rashomon.harness.history.operations import HistoryOperation, PairedOperatio
 if TYPE_CHECKING:
     from rashomon.harness.checkers.isolation.transactions import TransactionHistory
 
-NAME: Final = "isolation"
 STRONGEST: Final = "isolation"
 """The model name that asks for the strongest isolation levels that a history satisfies, instead of one particular level."""
 MODEL_NAMES: Final = (STRONGEST, *MODEL_OF)

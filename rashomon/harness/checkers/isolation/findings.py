@@ -6,10 +6,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from rashomon.harness.checkers.isolation.checker import NAME
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.level_checker import LevelChecker
 from rashomon.harness.checkers.isolation.lost_writes import LostWrite
+from rashomon.harness.checkers.isolation.models import NAME
 from rashomon.harness.checkers.isolation.proofs import IsolationProof
 from rashomon.harness.checkers.isolation.sentences import (
     TransactionNames,

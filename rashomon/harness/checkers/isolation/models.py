@@ -22,6 +22,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, Literal, NamedTuple
 
+NAME: Final = "isolation"
+"""The name of the checker in results."""
 WW: Final = 0
 WR: Final = 1
 RW: Final = 2

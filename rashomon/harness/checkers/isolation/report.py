@@ -12,7 +12,6 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.isolation.checker import NAME
 from rashomon.harness.checkers.isolation.findings import (
     LOST_WRITE,
     OUTCOME_NAMES,
@@ -26,6 +25,7 @@ from rashomon.harness.checkers.isolation.models import (
     LEVELS,
     MODEL_OF,
     MODELS,
+    NAME,
     RW,
     IsolationModel,
     implied_verdict,

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final, Literal, NamedTuple, TypedDict
 
-from rashomon.harness.checkers.isolation.checker import NAME, STRONGEST
-from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.harness.checkers.isolation.checker import STRONGEST
+from rashomon.harness.checkers.isolation.models import MODEL_OF, NAME
 from rashomon.harness.checkers.isolation.sql_parts import SqlTransaction, events_of, on_key, suspect_keys
 from rashomon.harness.checkers.result import CheckResult, Finding, worst
 from rashomon.harness.history.sql_levels import SQL_LEVELS, level_on_standby
