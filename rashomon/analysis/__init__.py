@@ -21,7 +21,7 @@ Design decisions:
 the consistency report. It only chooses among the runs and adds them up, so it cannot contradict them.
 
 **Both files are meant to be sent.** Every string passes through `Secrets.hide` when it is rendered, so a new part of the
-page needs no care of its own. A configuration file is shown only if nothing in it suggests a credential.
+page needs no special care. A configuration file is shown only if nothing in it suggests a credential.
 
 **Only the search knows the set-up.** `rashomon serve` runs no command and reads no file outside the results. It shows the
 stored page, or else a page without the set-up that says so.

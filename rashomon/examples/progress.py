@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
+from rashomon.faults.parallel import periodically
 from rashomon.harness.clusters.waiting import WaitNotices
 
 _POLL_SECONDS = 0.5
@@ -19,20 +18,7 @@ class Progress:
     def begin(self, activity: str) -> None:
         self.activity = activity
 
-    @contextmanager
-    def shown(self) -> Iterator[None]:
+    def shown(self) -> AbstractContextManager[None]:
         """Within the block, print the current activity at intervals. A thread does so, because any call may take long."""
         notices = WaitNotices()
-        has_ended = threading.Event()
-
-        def show() -> None:
-            while not has_ended.wait(_POLL_SECONDS):
-                notices.report(lambda: self.activity)
-
-        thread = threading.Thread(target=show, name="progress", daemon=True)
-        thread.start()
-        try:
-            yield
-        finally:
-            has_ended.set()
-            thread.join()
+        return periodically(lambda: notices.report(lambda: self.activity), _POLL_SECONDS, "progress")

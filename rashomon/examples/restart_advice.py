@@ -24,7 +24,7 @@ _STEM_LENGTH = 4
 
 
 @dataclass(frozen=True)
-class Remedy:
+class RestartFix:
     step: str = ""
     """The command for `after_each_start`."""
     command_by_replica: Mapping[str, str] = field(default_factory=dict)
@@ -46,20 +46,20 @@ class Remedy:
         )
 
 
-def possible_remedies(
+def possible_fixes(
     description: Description, failure: FailedRestart, directories: Mapping[str, Path]
-) -> Iterator[Remedy]:
-    """Yield the most likely remedy first. `directories` has the files that each replica has written."""
+) -> Iterator[RestartFix]:
+    """Yield the most likely fix first. `directories` has the files that each replica has written."""
     lines = description.start
     line_by_replica = {replica: lines[index].run for replica, index in replica_lines(lines).items()}
     if not (failure.exits or description.after_each_start):
-        yield from (Remedy(step=step) for step in _repeated_steps(lines, failure.error))
+        yield from (RestartFix(step=step) for step in _repeated_steps(lines, failure.error))
     if any(line.restart for line in lines):
         return
     for commands in (_for_galera(line_by_replica, directories), _without_preparation(line_by_replica)):
         if commands:
-            yield Remedy(command_by_replica=commands)
-    yield from (Remedy(command_by_replica={"n1": line}) for line in _without_founding_option(line_by_replica))
+            yield RestartFix(command_by_replica=commands)
+    yield from (RestartFix(command_by_replica={"n1": line}) for line in _without_founding_option(line_by_replica))
 
 
 def _repeated_steps(lines: Sequence[StartLine], error: str) -> list[str]:

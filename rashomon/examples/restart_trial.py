@@ -14,7 +14,7 @@ from itertools import count, islice, pairwise
 from typing import Literal, NamedTuple
 
 from rashomon.examples.progress import Progress
-from rashomon.examples.restart_advice import Remedy, possible_remedies
+from rashomon.examples.restart_advice import RestartFix, possible_fixes
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.restarts import MAX_STOP_SECONDS
@@ -39,7 +39,7 @@ _SETTLE_SECONDS = 2.0
 """How long a new cluster gets to improve, unless every replica returns the latest write."""
 _SLOW_FACTOR = 4
 """How many times `ready_seconds` the trial waits for a replica that does not listen yet."""
-_MAX_REMEDIES = 3
+_MAX_FIXES = 3
 _MIN_GAIN_SECONDS = 3.0
 """The time that starting replicas together must promise to save, to be worth a trial."""
 _MAX_ERROR_CHARACTERS = 300
@@ -57,7 +57,7 @@ class RestartReport:
     write_error: str = ""
     """Why no write succeeded even before the stops, so that the replicas only had to respond."""
     failure: FailedRestart | None = None
-    remedy: Remedy | None = None
+    fix: RestartFix | None = None
     """What makes the replicas return. It has been tried."""
     can_start_together: bool = False
 
@@ -89,8 +89,8 @@ def try_restarts(system: type[StartLinesSystem], say: Callable[[str], None]) -> 
         report.failure = trial.first_failure("restart")
         if report.failure:
             say("The cluster does not serve again. Trying what an operator might do ...")
-            report.remedy = trial.find_remedy(report.failure)
-    if report.failure and report.remedy and report.remedy.step:  # a replica needs its step however it was stopped
+            report.fix = trial.find_fix(report.failure)
+    if report.failure and report.fix and report.fix.step:  # a replica needs its step however it was stopped
         report.failure = report.failure.model_copy(update={"after": ["restart", "kill"], "target": "one"})
     elif report.failure:
         say("Trying whether the same happens after a kill ...")
@@ -148,7 +148,7 @@ def _started(
 
 
 class _TrialCluster:
-    """One cluster. Its `system` is a private class, because remedies change the description."""
+    """One cluster. Its `system` is a private class, because fixes change the description."""
 
     def __init__(self, system: type[StartLinesSystem], report: RestartReport) -> None:
         self.healthy = _Service()
@@ -183,31 +183,31 @@ class _TrialCluster:
                 deadline = time.monotonic() + _SETTLE_SECONDS if service.takes_writes else deadline
             time.sleep(_PAUSE_SECONDS)
 
-    def first_failure(self, fault: Fault, is_remedy: bool = False) -> FailedRestart | None:
-        """Restart the first replica and then all. After a remedy, they must also replicate as before."""
+    def first_failure(self, fault: Fault, is_after_fix: bool = False) -> FailedRestart | None:
+        """Restart the first replica and then all. After a fix, they must also replicate as before."""
         replicas = self.cluster.replicas
-        required = self.healthy if is_remedy else self.healthy._replace(current_readers=0)
+        required = self.healthy if is_after_fix else self.healthy._replace(current_readers=0)
         targets: dict[Literal["one", "all"], Sequence[str]] = {"one": replicas[:1], "all": replicas}
         if len(replicas) == 1:
             del targets["all"]
-        elif is_remedy and "one" in self._report.seconds_by_target:  # the others are not running
+        elif is_after_fix and "one" in self._report.seconds_by_target:  # the others are not running
             targets = {"all": replicas, "one": replicas[:1]}
         for target, names in targets.items():
             try:
                 seconds = self._restart(fault, names, required)
             except _NotServing as failure:
                 return FailedRestart(after=[fault], target=target, exits=failure.exits, error=failure.error)
-            if not is_remedy:
+            if not is_after_fix:
                 self._report.seconds_by_target[target] = seconds
         return None
 
-    def find_remedy(self, failure: FailedRestart) -> Remedy | None:
+    def find_fix(self, failure: FailedRestart) -> RestartFix | None:
         original = self._system.description
         directories = {replica: self.cluster.host.paths(replica)[1] for replica in self.cluster.replicas}
-        for remedy in islice(possible_remedies(original, failure, directories), _MAX_REMEDIES):
-            self._system.description = remedy.applied_to(original)
-            if self.first_failure("restart", is_remedy=True) is None:
-                return remedy
+        for fix in islice(possible_fixes(original, failure, directories), _MAX_FIXES):
+            self._system.description = fix.applied_to(original)
+            if self.first_failure("restart", is_after_fix=True) is None:
+                return fix
         return None
 
     def _restart(self, fault: Fault, replicas: Sequence[str], required: _Service) -> float:

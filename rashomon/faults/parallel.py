@@ -1,7 +1,8 @@
-"""Calls one function for several replicas or links at the same time."""
+"""Calls a function in other threads: for several replicas or links at the same time, or at intervals."""
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -54,3 +55,21 @@ def _run_sequentially(function: Callable[[Item], Result], items: Sequence[Item])
     if first_error is not None:
         raise first_error
     return results
+
+
+@contextmanager
+def periodically(function: Callable[[], object], interval_seconds: float, thread_name: str) -> Iterator[None]:
+    """Call `function` at intervals in a background thread, for the duration of the block."""
+    has_ended = threading.Event()
+
+    def repeat() -> None:
+        while not has_ended.wait(interval_seconds):
+            function()
+
+    thread = threading.Thread(target=repeat, name=thread_name, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join()

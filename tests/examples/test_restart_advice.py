@@ -6,17 +6,17 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.examples.restart_advice import possible_remedies
+from rashomon.examples.restart_advice import possible_fixes
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.start_lines.lines import FailedRestart
 
 
-def first_remedy(replicas: list[str], steps: list[str], error: str, exits: bool) -> list[str]:
+def first_fix(replicas: list[str], steps: list[str], error: str, exits: bool) -> list[str]:
     start = [{"run": run, "ports": [8000 + 10 * number, 8001 + 10 * number]} for number, run in enumerate(replicas)]
     description = Description.model_validate({"start": [*start, *steps], "client": "kv.py:Client"})
     failure = FailedRestart(after=["restart"], target="one", exits=exits, error=error)
     directories = dict.fromkeys(["n1", "n2", "n3"], Path("nowhere"))
-    return next((remedy.lines for remedy in possible_remedies(description, failure, directories)), [])
+    return next((fix.lines for fix in possible_fixes(description, failure, directories)), [])
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,7 @@ def first_remedy(replicas: list[str], steps: list[str], error: str, exits: bool)
 )
 def test_the_step_that_fits_the_error_gets_the_port_of_each_replica(unseal: str, expected: str) -> None:
     steps = ["kv init", "kv join :8010 :8000", unseal.format(1), "kv join :8020 :8000", unseal.format(2)]
-    assert first_remedy(["kv 1", "kv 2", "kv 3"], steps, "kv is sealed", False) == [f"after each start: {expected}"]
+    assert first_fix(["kv 1", "kv 2", "kv 3"], steps, "kv is sealed", False) == [f"after each start: {expected}"]
 
 
 @pytest.mark.parametrize(
@@ -42,10 +42,10 @@ def test_the_step_that_fits_the_error_gets_the_port_of_each_replica(unseal: str,
 def test_a_replica_that_exits_restarts_without_what_founds_the_cluster(
     replicas: list[str], expected: list[str]
 ) -> None:
-    assert first_remedy(replicas, ["kv status"], "error", True) == expected
+    assert first_fix(replicas, ["kv status"], "error", True) == expected
 
 
 def test_every_member_of_galera_bootstraps_only_if_that_is_safe() -> None:
-    first, second = first_remedy(["mysqld --datadir=a --wsrep-new-cluster", "mysqld --datadir=b"], [], "error", True)
+    first, second = first_fix(["mysqld --datadir=a --wsrep-new-cluster", "mysqld --datadir=b"], [], "error", True)
     assert first.startswith('restart n1: set -- --datadir=a; mysqld "$@"')
     assert second.endswith("$(grep -qs 'safe_to_bootstrap: 1' b/grastate.dat && echo --wsrep-new-cluster)")

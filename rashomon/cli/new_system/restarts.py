@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 _READY_FACTOR = 3
 """How much slower than in the trial a restart may be in a run."""
-_ANY_REMEDY = ("after each start: COMMAND    # such as an unseal at localhost:$PORT", "restart n1: COMMAND")
+_ANY_FIX = ("after each start: COMMAND    # such as an unseal at localhost:$PORT", "restart n1: COMMAND")
 
 
 class RestartCheck(NamedTuple):
@@ -99,12 +99,12 @@ def describe(report: RestartReport, lines_file: Path) -> Iterator[str]:
     stopped = "n1" if failure.target == "one" and not report.seconds_by_target else "all replicas"
     symptom = "a replica exits" if failure.exits else "the cluster does not serve as before"
     yield f"After a clean restart of {stopped}, {symptom}: {failure.error}"
-    if report.remedy:
-        lines = "this line" if len(report.remedy.lines) == 1 else "these lines"
+    if report.fix:
+        lines = "this line" if len(report.fix.lines) == 1 else "these lines"
         yield f"It returns with {lines} at the end of {lines_file}:"
     else:
         yield f"If that is by design, say at the end of {lines_file} what an operator does, in one of these forms:"
-    yield from (f"  {line}" for line in (report.remedy.lines if report.remedy else _ANY_REMEDY))
+    yield from (f"  {line}" for line in (report.fix.lines if report.fix else _ANY_FIX))
     yield (
         "Add that, remove the new files, and repeat this command. Until then, this failure makes a run `unknown`, and a search "
         "leaves out the faults that cause it."

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from rashomon.faults.parallel import periodically
 from rashomon.harness.clusters.machine_usage import CpuPool, cpu_pools, free_memory
 
 _SAMPLE_SECONDS = 0.25
@@ -53,23 +54,13 @@ class Capacity:
     @contextmanager
     def measuring(self) -> Iterator[None]:
         """Take samples in the background during the block."""
-        stop = threading.Event()
 
         def take_sample() -> None:
             self.add_sample(UsageSample(time.monotonic(), cpu_pools(), free_memory() or 0))
 
-        def measure() -> None:
-            while not stop.wait(_SAMPLE_SECONDS):
-                take_sample()
-
         take_sample()
-        thread = threading.Thread(target=measure, name="capacity", daemon=True)
-        thread.start()
-        try:
+        with periodically(take_sample, _SAMPLE_SECONDS, "capacity"):
             yield
-        finally:
-            stop.set()
-            thread.join()
 
     def add_sample(self, sample: UsageSample) -> None:
         with self._lock:

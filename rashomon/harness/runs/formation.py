@@ -1,7 +1,7 @@
 """Waits until a new cluster of an external system has formed. Open ports do not show that it has a leader or replicates.
 
-A cluster has formed once a write has succeeded, and each replica has returned it or has had its time. The writes use keys
-of their own, and precede the history. If a workload has no such keys, `engine/opening.py` waits for its first change instead.
+A cluster has formed once a write has succeeded, and each replica has returned it or has had its time. The writes use
+separate keys, and precede the history. If a workload has no such keys, `engine/opening.py` waits for its first change instead.
 """
 
 from __future__ import annotations
