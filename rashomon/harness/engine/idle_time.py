@@ -6,6 +6,8 @@ has reacted and the clients have worked in the new state:
     with a fault      another replica has become the leader, and a change has succeeded since
     without a fault   at most one replica leads, a change has succeeded, and each replica that served clients does so again
 
+A first fault that is planned for `SETTLING_SECONDS` or later waits that long, so that a new cluster can settle.
+
 A fault to which the system shows no reaction keeps its whole duration, because a timeout may still be running. If
 the run has a violation already, the wait ends a few seconds later, and no fault is repeated.
 
@@ -26,6 +28,7 @@ from rashomon.harness.engine.nemesis import NOTICE_SECONDS
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.fault_catalog import fault_traits
 
+SETTLING_SECONDS = 15
 _WORK_SECONDS = 1.0
 _OPERATIONS_BEFORE_FAULTS = 100  # at a low rate, a fault would otherwise find no key that is never written again
 _AFTER_VIOLATION_SECONDS = 3.0
@@ -95,6 +98,8 @@ class PhasesWithoutIdleTime(Phases):
         if active := self._active_at(start):
             self._work_under_fault(old_leaders, all(fault_traits(planned.fault).is_gradual for planned in active))
         elif self._scheduled:
+            if start == 0 and self._stage_end >= SETTLING_SECONDS:
+                self._wait(None, SETTLING_SECONDS)
             self._work_without_fault()
         else:
             self._wait(None)

@@ -223,9 +223,9 @@ class RunSpec(ExtensibleSpec):
         default=False,
         description="Whether the times of the faults and `duration_seconds` are only upper limits. A fault then ends once "
         "clients have worked under a new leader, and the run moves on once all replicas serve again. The time that "
-        "healing takes, until a write succeeds, does not count. The faults end when a replica crashes. A run with crash "
-        "points keeps its schedule, but also ends if it has no points. Simulated runs, "
-        "scenarios and cases with limits ignore this key.",
+        "healing takes, until a write succeeds, does not count. A first fault at 15 seconds or later waits at least "
+        "15 seconds. The faults end when a replica crashes. A run with crash points keeps its schedule, but also ends if it "
+        "has no points. Simulated runs, scenarios and cases with limits ignore this key.",
     )
     maintenance: bool | list[str] = Field(
         default=False,

@@ -141,7 +141,33 @@ def test_only_a_write_to_another_replica_during_the_outage_is_a_failover(targets
     run.send("write", "a", 2, replica="n3", outcome="info")
     run.heal()
     run.send("write", "a", 3, replica="n2")
-    assert lacks_failover(find_injections(run.events), pair_events(run.events).operations, ALL) == is_lacking
+    assert lacks_failover(find_injections(run.events), pair_events(run.events).operations, ALL, []) == is_lacking
+
+
+@pytest.mark.parametrize(("leaders", "is_lacking"), [(["n1"], True), (["n1", "n2"], False), ([], False)])
+def test_a_write_that_was_redirected_to_the_isolated_leader_is_no_failover(leaders, is_lacking):
+    run = Run()
+    run.inject("partition", ["n1"])
+    run.send("write", "a", 1, replica="n2")
+    run.heal()
+    fault = replace(find_injections(run.events)[0], roles={"n1": "leader"})
+    statuses = [{"time": fault.began + 1, "replica": replica, "role": "leader"} for replica in leaders]
+    statuses.append({"time": fault.healing_at + 1, "replica": "n3", "role": "leader"})
+    assert lacks_failover([fault], pair_events(run.events).operations, ALL, statuses) == is_lacking
+
+
+@pytest.mark.parametrize(("failover_seconds", "first_second"), [(9.0, 15), (40.0, 4)])
+def test_faults_of_the_leader_wait_if_only_an_older_cluster_fails_over(tmp_path, failover_seconds, first_second):
+    def outcome_of(trial):
+        if trial.choice.seconds > 75:
+            return replace(VALID, failover_seconds=failover_seconds)
+        return replace(VALID, lacks_failover=True)
+
+    search = search_of(describe(tmp_path))
+    trials = first_pass(search, outcome_of)
+    start_by_pattern = {trial.words: trial.choice.named_faults[0][1].get("at_seconds") for trial in trials}
+    assert start_by_pattern["the leader is not heard"][0] == first_second
+    assert start_by_pattern["a follower is isolated silently"][0] == 4
 
 
 def test_a_slow_failover_is_learned_from_the_long_isolation(tmp_path):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from rashomon.harness.campaign.expectation import anomalies_of
@@ -24,7 +24,7 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.ballast import BallastRecord, is_ballast_key
-from rashomon.harness.history.events import SavedHistory
+from rashomon.harness.history.events import Event, SavedHistory
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.history.operations import HistoryOperation, pair_events
@@ -111,7 +111,9 @@ def _with_measurements(
         if not is_ballast_key(operation.key)
     ]
     first_fault = min((injection.begun_at for injection in result.injections), default=0)
-    has_no_failover = lacks_failover(result.injections, writes, case.initial_members)
+    statuses_file = result.directory / "statuses.jsonl"
+    statuses = SavedHistory(statuses_file) if statuses_file.exists() else ()
+    has_no_failover = lacks_failover(result.injections, writes, case.initial_members, statuses)
     return replace(
         outcome,
         is_overloaded=outcome.is_overloaded or is_overwhelmed(writes, first_fault, case.clients.timeout_seconds),
@@ -124,9 +126,12 @@ def _with_measurements(
 
 
 def lacks_failover(
-    injections: Sequence[RecordedInjection], writes: Sequence[HistoryOperation], members: Sequence[str]
+    injections: Sequence[RecordedInjection],
+    writes: Sequence[HistoryOperation],
+    members: Sequence[str],
+    statuses: Iterable[Event],
 ) -> bool:
-    """Return whether some of the members had an outage, and no other member acknowledged a write during any of these.
+    """Return whether some of the members had an outage, and no other member took over the writes during any of these.
 
     `RunResult.failover_seconds` does not show that: it also ends with a write to the old leader, or after the healing.
     """
@@ -139,9 +144,21 @@ def lacks_failover(
     return bool(outages) and not any(
         write.type == "ok" and write.replica not in fault.targets
         for fault in outages
+        if not _have_targets_kept_roles(fault, statuses)
         for write in writes
         if fault.began < write.call_ns and (write.return_ns or 0) < (fault.healing_at or math.inf)
     )
+
+
+def _have_targets_kept_roles(fault: RecordedInjection, statuses: Iterable[Event]) -> bool:
+    """Return whether no other replica reported the role of a target. The others may have redirected their clients to it."""
+    holders = {
+        status["replica"]
+        for status in statuses
+        if status.get("role") in fault.roles.values()
+        if fault.began < status["time"] < (fault.healing_at or math.inf)
+    }
+    return bool(holders) and holders <= set(fault.targets)
 
 
 def _injections_behind(damage: Damage, result: RunResult) -> list[int]:

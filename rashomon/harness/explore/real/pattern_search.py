@@ -22,6 +22,7 @@ from rashomon.harness.explore.real.stages import completed_patterns, with_later_
 from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.thin_cells import strengthening_trials
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.explore.real.variants import fits_first_run
 
 _MAX_VALUE_TESTS = 2
 _MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their pattern already has a finding
@@ -201,6 +202,7 @@ class PatternSearch:
         if learned.failover_seconds is None:
             if is_first_pattern or (trial.is_opening and not learned.lacks_failover):
                 learned.failover_seconds = outcome.failover_seconds
+                learned.needs_settling = learned.lacks_failover and fits_first_run(outcome.failover_seconds)
         elif trial.is_opening and "leader" in plan.missing_roles and not stops_all:  # earlier runs may have spared it
             learned.failover_seconds = max(learned.failover_seconds, outcome.failover_seconds or 0.0)
         if is_first_pattern and learned.failover_seconds is None:

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.randomness import rng_for
+from rashomon.harness.engine.idle_time import SETTLING_SECONDS
 from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice, split_named
 from rashomon.harness.explore.real.playbook import (
     CLUSTER_PATTERNS,
@@ -417,7 +418,7 @@ class Plan:
         stages = [self._lengthened(stage) for stage in stages]
         length = max(seconds, seconds / 2 + longest_seconds(pattern.faults))
         times = INJECTIONS_BY_VARIANT.get(variant, 1)
-        first_start = 0 if pattern.begins_empty else quiet
+        first_start = self._first_start(pattern, variant)
         starts = [first_start + number * (length + quiet) for number in range(times)]
         duration = starts[-1] + length + quiet
         later_starts = []
@@ -431,6 +432,15 @@ class Plan:
         for stage, start in zip(stages, later_starts, strict=True):
             items += self._items(scaled(stage, scale), [start * scale], 0, rng)
         return items, duration * scale
+
+    def _first_start(self, pattern: FaultPattern, variant: Variant) -> int:
+        """Return the time of a pattern's first fault."""
+        if pattern.begins_empty:
+            return 0
+        aims_at_leader = any("leader" in options.values() for options in pattern.faults.values())
+        if variant == "patient" or (self.learned.needs_settling and aims_at_leader):
+            return SETTLING_SECONDS
+        return self.quiet_seconds
 
     def _lasting(self, fault: str, options: Mapping[str, Any], seconds: float) -> float:
         return lasting_for_failover(fault, options, seconds, self.learned.failover_seconds)

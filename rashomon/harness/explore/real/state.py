@@ -76,6 +76,8 @@ class Learned(BaseModel):
     failover_seconds: float | None = Field(default=None, ge=0, le=1e9)
     lacks_failover: bool = False
     """Whether the first run has ended without a failover."""
+    needs_settling: bool = False
+    """Whether a new cluster does not fail over although an older one does, as if new members had no vote at first."""
     cluster_seconds: float | None = Field(default=None, ge=0, le=1e9)
     """The shortest time that a run of a pattern took outside its working phase: mostly for the start and the final reads."""
     has_leader: bool | None = None

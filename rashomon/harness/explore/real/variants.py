@@ -3,7 +3,8 @@
     opening   30 clients     .====..                 the first run, whose fault waits long for a failover
     repeated  30 clients     .==.==.==.==.==.        the same pattern again, because many bugs are races during a failover
     short     10 clients     .====..                 one fault
-    patient   10 clients     .================..     if the first run had no failover: some systems wait for 30 or 60 seconds
+    patient   10 clients     ....=============..     if the first run had no failover: some systems wait for 30 or 60 seconds,
+                                                     and others give a new member no vote at first
     light     10 clients     .====..====..           two short faults
     heavy     100 clients    ..============....      one long fault, during which the other replicas compact their logs
 
@@ -81,6 +82,11 @@ def fault_seconds(pattern: FaultPattern, variant: Variant, rng: random.Random) -
     lasting = [fault_traits(fault) for fault, options in pattern.faults.items() if "for_seconds" not in options]
     is_outage = any(traits.outage_phrase or traits.is_gradual or traits.category == "client" for traits in lasting)
     return longest if is_outage or len(pattern.faults) > 1 else SHORT_SECONDS[0]
+
+
+def fits_first_run(failover_seconds: float | None) -> bool:
+    """Return whether the fault of the first run was surely long enough for such a failover."""
+    return failover_seconds is not None and _SAFE_FAILOVER_FACTOR * failover_seconds <= _LONG_SECONDS[1]
 
 
 def lasting_for_failover(

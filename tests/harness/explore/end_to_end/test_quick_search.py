@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+from rashomon.harness.engine.idle_time import SETTLING_SECONDS
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
@@ -70,6 +71,7 @@ def test_a_schedule_of_hours_ends_after_its_failovers_and_can_be_replayed(trial)
     injections = find_injections(history)
     assert [injection.proof for injection in injections] == ["verified", "verified"]
     writes = [event["time"] for event in history if (event["type"], event["f"]) == ("ok", "write")]
+    assert injections[0].began >= SETTLING_SECONDS * 1e9
     assert all(any(injection.began < time < injection.healing_at for time in writes) for injection in injections)
     code, output = trial.run("replay", "results/latest")
     assert code == 0, output
