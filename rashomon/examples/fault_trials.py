@@ -22,6 +22,7 @@ from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.response_patterns import is_of_command
 from rashomon.harness.systems.http.observed import ObservedResponse
 
+_NO_INTERRUPTION_SECONDS = 0.05
 _FAILOVER_SECONDS = 5.0
 """The limit for a store that starts quickly, and shows no sign of an election."""
 _AWAITED_FAILOVER_SECONDS = 15.0
@@ -117,6 +118,8 @@ class FaultTrials:
             self._failover_seconds = self._first_writes[first] - began
             self._has_failed_over = True
             text = f"{first} acknowledged a write {self._failover_seconds:.1f} s after {victim} was killed"
+            if self._failover_seconds < _NO_INTERRUPTION_SECONDS:
+                text = f"none seen: {first} still acknowledged writes when {victim} was killed"
         else:
             text = f"none within {timing.monotonic() - began:.0f} s after {victim} was killed"
         self.measurements.append(("failover", text))

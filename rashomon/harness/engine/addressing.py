@@ -12,10 +12,15 @@ _MEANT_FOR = "meant_for"
 """Takes the place of the field `replica`. Checkers and reports do not read it."""
 
 
+def client_chooses_server(spec: RunSpec) -> bool:
+    """Return whether the client of a run may contact other replicas than the one that it is given."""
+    client = make_system(spec.system.name, spec.system.options).client_interface if spec.requests_may_be_wrong else None
+    return client is not None and client.chooses_server
+
+
 def recorder_of_clients(spec: RunSpec, append: Callable[[Event], Event]) -> Callable[[Event], Event]:
     """Return the function with which the clients of a run append their events to the history."""
-    client = make_system(spec.system.name, spec.system.options).client_interface if spec.requests_may_be_wrong else None
-    if client is None or not client.chooses_server:
+    if not client_chooses_server(spec):
         return append
 
     def append_without_replica(event: Event) -> Event:

@@ -184,7 +184,7 @@ OWN_REPLICA = HeldRule(
     scope="system",
     requirement="In all runs, the client used only the replica that it was given.",
     problem="The client also uses other replicas than the given one, which would hide a replica that never recovers",
-    advice="Make it use a single server",
+    advice="Make it use a single server, if each replica can serve all keys",
 )
 PLAIN_READS = HeldRule(
     name="plain reads",
@@ -247,7 +247,7 @@ LEADER_HIT = HeldRule(
     requirement="On real replicas of an external system, some conclusive run cut the leader off from a majority, paused "
     "it, or killed it. If the leader is unknown, one run did that to each replica that takes writes.",
     problem="The leader may have been spared",
-    advice="Let a search run longer, or add a `partition` with `shape: isolate`, a `pause` or a `kill` with that `target`",
+    advice="Let a search run longer, or aim a `partition` with `shape: isolate`, a `pause` or a `kill` at such a replica",
 )
 
 RULES = (

@@ -13,6 +13,7 @@ from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
 from rashomon.harness.checkers.run.liveness import observation
 from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.engine.addressing import client_chooses_server
 from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.engine.opening import is_permanent
 from rashomon.harness.engine.phases import Phases
@@ -94,6 +95,8 @@ class Formation:
         if not self._key:
             return None
         if not self._stays_empty and len(members := serving_members(self._cluster)) > 1:
+            if client_chooses_server(self._spec):  # another replica may serve the read, so it shows no replication
+                self._on_each(members[:1], _allow_time_for_replication, _REPLICATION_SECONDS)
             self._on_each(members, self._await_copy, _REPLICATION_SECONDS)
             _copies_by_cluster[self._name] = max(len(self._holders), _copies_by_cluster.get(self._name, 0))
         return round(self._runtime.now() - self._began, 3)
@@ -175,6 +178,10 @@ class Formation:
 
     def _request(self, replica: str, f: str, key: str, value: int | None = None) -> Send:
         return Send(replica, "formation", next(self._values), {"f": f, "key": key, "value": value})
+
+
+def _allow_time_for_replication(_replica: str) -> Task[None]:
+    yield Wait(_REPLICATION_SECONDS)
 
 
 def _has_value(read: Outcome) -> bool:

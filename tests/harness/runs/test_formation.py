@@ -139,3 +139,8 @@ def test_only_workloads_with_separate_keys_get_an_extra_write(workload, is_possi
     waiting = Formation(spec_of(workload=Named(name=workload)), store, store, 0)
     waiting.wait()
     assert (bool(store.values), waiting.seconds_for_workload) == (is_possible, 0 if is_possible else 30)
+
+
+def test_the_replicas_get_their_time_if_the_client_may_read_from_another_one(monkeypatch):
+    monkeypatch.setattr(formation, "client_chooses_server", lambda spec: True)
+    assert seconds_until_formed(Store(takes_all_writes=True)) == 10
