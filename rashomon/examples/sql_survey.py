@@ -12,13 +12,13 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.history.sql_levels import PRIMARY
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.redact import learn_secrets
 from rashomon.harness.systems.sql.client import call
-from rashomon.harness.systems.sql.description import PRIMARY
 from rashomon.harness.systems.start_lines.lines import ports_by_replica
 from rashomon.node.protocol import Outcome
 

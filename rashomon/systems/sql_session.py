@@ -15,8 +15,8 @@ from dataclasses import replace
 from typing import Any, ClassVar, NamedTuple
 
 from rashomon.harness.database_url import DatabaseUrl, parse_url
-from rashomon.harness.history.sql_levels import level_of_key, level_on_standby
-from rashomon.harness.systems.sql.description import PRIMARY
+from rashomon.harness.history.events import SERVER_ROLE
+from rashomon.harness.history.sql_levels import PRIMARY, STANDBY, level_of_key, level_on_standby
 from rashomon.systems.sql_products import promises_of
 from rashomon.systems.sql_statements import TABLES, definitions, parse_value, statements_of
 
@@ -51,11 +51,13 @@ class StatementResult(NamedTuple):
 
 class SqlSession(ABC):
     not_done = RolledBack
+    reports_server_role = True
     options: dict[str, Any]
     default_port: ClassVar[int]
     rollback_codes: ClassVar[tuple[int | str, ...]]
     """The errors of `COMMIT` after which the transaction is certainly rolled back."""
     read_only_query: ClassVar[str]
+    _role_in_transaction = ""
 
     @abstractmethod
     def open(self, url: DatabaseUrl, timeout: float) -> None:
@@ -102,7 +104,7 @@ class SqlSession(ABC):
     def role(self) -> str:
         # MariaDB 12 has several values that mean read-only, such as `NO_LOCK`.
         is_read_only = str(self.execute(self.read_only_query).rows[0][0]).lower() not in ("off", "0")
-        return "standby" if is_read_only or self.options["primary"] not in ("", self.host) else PRIMARY
+        return STANDBY if is_read_only or self.options["primary"] not in ("", self.host) else PRIMARY
 
     def transaction(self, steps: Iterable[list[Any]]) -> list[list[Any]]:
         self._run_session()
@@ -111,7 +113,8 @@ class SqlSession(ABC):
         level = next((level_of_key(key or "") for _, key, _ in first), "") or self.options["isolation"]
         pause_seconds = random.choice((0, self.options["pause_ms"] / 1000))
         # A role can change while the connection lasts, and MySQL's `read_only` does not stop root from writing.
-        is_standby = self.options["has_standbys"] and self.role() != PRIMARY
+        self._role_in_transaction = self.role() if self.options["has_standbys"] else ""
+        is_standby = self._role_in_transaction == STANDBY
         is_committing = False
         try:
             self.begin(level_on_standby(level) if is_standby else level)
@@ -132,6 +135,12 @@ class SqlSession(ABC):
                 raise
             self.execute("ROLLBACK")  # after a lock timeout, MySQL keeps the earlier statements
             raise RolledBack(str(error)) from None
+
+    def take_remarks(self) -> dict[str, str]:
+        """Return the further fields of the response to the last request."""
+        role = self._role_in_transaction
+        self._role_in_transaction = ""
+        return {SERVER_ROLE: role} if role else {}
 
     def _perform(self, position: int, step: Sequence[Any]) -> Any:
         statement, *fallback = statements_of(self.scheme, self.options, position, step)

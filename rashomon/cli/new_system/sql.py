@@ -18,13 +18,13 @@ from rashomon.cli.new_system.replicas import ReplicaSetup
 from rashomon.cli.new_system.templates import as_yaml
 from rashomon.harness.database_url import DatabaseUrl, parse_url
 from rashomon.harness.errors import BadInput
+from rashomon.harness.history.sql_levels import PRIMARY
 from rashomon.harness.history.values import visible
 from rashomon.harness.runner.choice import runner_for_systems
 from rashomon.harness.systems.compose.file import published_ports
 from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.systems.software import require_software
 from rashomon.harness.systems.sql.client import DRIVER_BY_SCHEME
-from rashomon.harness.systems.sql.description import PRIMARY
 from rashomon.harness.text import join_names
 
 if TYPE_CHECKING:

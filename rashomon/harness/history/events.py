@@ -17,6 +17,7 @@ of the harness loses nothing. A client operation consists of two events, an invo
 | `attempts` | how many times the operation was sent, if more than once |
 | `resent_without_id` | true if a change was sent again after an unknown outcome, and its request has no request ID |
 | `new_response` | in an `ok` event: the response, if a learned description does not list its form |
+| `server_role` | in an `ok` event of an SQL cluster with standbys: `primary` or `standby`, as the server itself has reported |
 
 A nemesis event has the process `nemesis`, and its `f` is `inject` or `heal`. All events of one fault have the same `number`::
 
@@ -56,6 +57,7 @@ Event = dict[str, Any]
 
 RESENT_WITHOUT_ID = "resent_without_id"
 NEW_RESPONSE = "new_response"
+SERVER_ROLE = "server_role"
 NEMESIS = "nemesis"
 HARNESS = "harness"
 RESOURCE = "the resource"

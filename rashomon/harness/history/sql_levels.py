@@ -1,4 +1,4 @@
-"""The isolation levels of SQL, and the keys by which the transactions of one run use different levels.
+"""The isolation levels and the roles of SQL servers, and the keys by which the transactions of one run use different levels.
 
 A key such as `x0_3@rr` is used only at repeatable read. The transactions of each level therefore form a history of their own.
 """
@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
+PRIMARY: Final = "primary"
+STANDBY: Final = "standby"
 _SUFFIX_BY_LEVEL: Final = {
     "read uncommitted": "@ru",
     "read committed": "@rc",

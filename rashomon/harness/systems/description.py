@@ -10,13 +10,14 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
 from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.harness.history.sql_levels import PRIMARY
 from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.command.description import CommandDescription
 from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, HttpDescription, Ports
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
-from rashomon.harness.systems.sql.description import PRIMARY, SqlDescription
+from rashomon.harness.systems.sql.description import SqlDescription
 from rashomon.harness.systems.start_lines.lines import FailedRestart, StartLines
 from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.yaml_document import Document, validation_error

@@ -12,11 +12,12 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.files import short_socket_path
-from rashomon.harness.history.events import NEW_RESPONSE
+from rashomon.harness.history.events import NEW_RESPONSE, SERVER_ROLE
 from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.operation_errors import BACKLOG_FULL, ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.response_patterns import as_text, may_be_value
+from rashomon.harness.history.server_roles import OutcomeWithRole
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.executables.http_operations import STEP, base64_of
 from rashomon.harness.systems.http.observed import ObservedResponse
@@ -61,7 +62,12 @@ class OperationFormat:
 
     def outcome(self, operation: Operation, response: Mapping[str, Any]) -> Outcome:
         if "ok" in response and operation["f"] == TRANSACTION:
-            return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in response["ok"]])
+            steps = [[f, key.removeprefix(self._key_prefix), value] for f, key, value in response["ok"]]
+            if SERVER_ROLE not in response:
+                return Outcome.ok(steps)
+            outcome = OutcomeWithRole("ok", steps)
+            outcome.server_role = response[SERVER_ROLE]
+            return outcome
         if "ok" in response:
             result = response["ok"]
             for workload in _workloads_of(operation):
@@ -201,6 +207,6 @@ def parse_response(line: bytes) -> dict[str, Any]:
         return response
     learn_secrets(response.pop("secrets", ()))
     return {
-        key: value if key in ("ok", NEW_RESPONSE) else redact(value)[:_MAX_ERROR_LENGTH]
+        key: value if key in ("ok", NEW_RESPONSE, SERVER_ROLE) else redact(value)[:_MAX_ERROR_LENGTH]
         for key, value in response.items()
     }

@@ -30,10 +30,11 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
 
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.history.events import NEW_RESPONSE, RESENT_WITHOUT_ID, Event
+from rashomon.harness.history.events import NEW_RESPONSE, RESENT_WITHOUT_ID, SERVER_ROLE, Event
 from rashomon.harness.history.functions import DELETE, READING
 from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.server_roles import OutcomeWithRole
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.harness.workloads.pacing import Pace, client_of, next_process
@@ -136,6 +137,13 @@ def send_with_retries(
             break
         selector.follow_leader()
     return Result(unknown or outcome, replica, attempt, was_resent)
+
+
+def _further_fields(outcome: Outcome) -> Event:
+    """Return what a subclass of `Outcome` adds to the event of a completion."""
+    if isinstance(outcome, PresumedOutcome):
+        return {NEW_RESPONSE: outcome.response}
+    return {SERVER_ROLE: outcome.server_role} if isinstance(outcome, OutcomeWithRole) else {}
 
 
 @dataclass
@@ -283,8 +291,7 @@ class ClientProcess(ABC):
             completion["error"] = outcome.error
         elif outcome.result is not None or operation["f"] == "read":
             completion["result"] = outcome.result
-        if isinstance(result.outcome, PresumedOutcome):
-            completion[NEW_RESPONSE] = result.outcome.response
+        completion |= _further_fields(result.outcome)
         if result.attempts > 1:
             completion["attempts"] = result.attempts
         lacks_id = result.was_resent and operation["f"] in context.functions_without_request_id

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from rashomon.harness.history.events import read_history
 from tests.support.ordinary_user import as_ordinary_user
 from tests.support.sql_histories import LEVELS
 from tests.support.trial import Trial
@@ -62,6 +63,9 @@ def test_a_short_search_tells_the_primary_from_its_standby(trial):
     assert "stale read" in output.partition("At serializable with reads on standbys")[2]
     page = Path(trial.place, output.rpartition("analysis: ")[2]).read_text()
     assert "BEGIN ISOLATION LEVEL REPEATABLE READ;" in page and " on n2\n" in page
+    events = [event for path in trial.place.rglob("history.jsonl") for event in read_history(path)]
+    commits = [event for event in events if (event["f"], event["type"]) == ("transaction", "ok")]
+    assert {(event["replica"], event["server_role"]) for event in commits} == {("n1", "primary"), ("n2", "standby")}
 
 
 def test_init_finds_the_ports_the_primary_and_the_promises(trial):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.sql_histories import APPEND, READ, checked, lost_update, one_by_one, with_standby_anomaly
 
 
@@ -50,3 +52,24 @@ def test_a_serial_history_has_no_anomaly():
     history = one_by_one(("n1", [[APPEND, "x@rr", 1]]), ("n2", [[READ, "x@rr", [1]], [APPEND, "x@rr", 2]]))
     result = checked(history)
     assert (result.verdict, result.allowed) == ("valid", [])
+
+
+@pytest.mark.parametrize("standbys", ["read", "unread"])
+@pytest.mark.parametrize(("role", "holds"), [("primary", False), ("standby", True), (None, True)])
+def test_a_stale_read_counts_for_the_role_that_its_server_has_reported(role, holds, standbys):
+    history = one_by_one(
+        ("n1", [[APPEND, "x@s", 1]]),
+        ("n2", [[APPEND, "x@s", 2]]),
+        ("n1", [[READ, "x@s", [1]]]),
+        ("n2", [[READ, "x@s", [1, 2]]]),
+    )
+    history[5] |= {"server_role": role} if role else {}
+    on_primary = checked(history, standbys).statistics["parts"][0]
+    assert ("strict-serializable" in on_primary["strongest"]) == holds
+    assert [summary["anomaly"] for summary in on_primary["anomalies"]] == ([] if holds else ["stale read"])
+
+
+def test_a_standby_stays_one_between_its_own_commits():
+    history = with_standby_anomaly("n1")
+    history[4]["server_role"] = "standby"
+    assert checked(history, standbys="read").verdict == "valid"

@@ -8,11 +8,14 @@ import pytest
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.sql_levels import level_of_key
+from rashomon.harness.systems.executables.clients import Session
+from rashomon.harness.systems.external_client import OperationFormat
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.workloads import make_workload
 from rashomon.systems.sql_products import promises_of
 from rashomon.systems.sql_session import Rejected, RolledBack, SqlSession, StatementResult
 from tests.harness.explore.test_real_search import has_strace, search_of  # noqa: F401
+from tests.support.http_service import exchange
 from tests.support.sql_histories import LEVELS
 
 URL = "postgresql://ann@localhost/shop"
@@ -74,6 +77,19 @@ def test_the_level_follows_from_the_key_and_the_role(key, read_only, level):
     session = ScriptedSession(read_only=read_only)
     assert session.transaction([["r", key, None]]) == [["r", key, None]]
     assert session.sent == [level, "SELECT", "COMMIT"]
+
+
+@pytest.mark.parametrize(
+    ("read_only", "has_standbys", "role"), [(0, True, "primary"), (1, True, "standby"), (0, False, None)]
+)
+def test_an_outcome_has_the_role_that_the_server_has_reported(read_only, has_standbys, role):
+    session = Session(ScriptedSession, {})
+    session.client = ScriptedSession(read_only=read_only)
+    session.client.options["has_standbys"] = has_standbys
+    operation = {"f": "transaction", "value": [["r", "x", None]]}
+    outcome = OperationFormat("", "").outcome(operation, exchange(session, operation))
+    assert (outcome.result, getattr(outcome, "server_role", None)) == (operation["value"], role)
+    assert exchange(session, {"role": True}).keys() == {"ok"}
 
 
 def test_no_write_is_sent_to_a_standby():

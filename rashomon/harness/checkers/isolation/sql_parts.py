@@ -12,9 +12,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from rashomon.harness.history.events import Event
+from rashomon.harness.history.events import SERVER_ROLE, Event
 from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.history.sql_levels import level_of_key
+from rashomon.harness.history.sql_levels import PRIMARY, level_of_key
 
 
 @dataclass
@@ -67,10 +67,16 @@ def sql_transactions(history: Iterable[Event], default_level: str, has_standbys:
 
 
 def _mark_standby_reads(transactions: Sequence[SqlTransaction]) -> None:
-    """A read counts as one of the primary only if its replica has committed the writes before and after it."""
+    """Go by the role that the server has reported, which is still `primary` on a deposed primary.
+
+    Without that role, a read counts as one of the primary only if its replica has committed the writes before and after it.
+    """
     commits = [transaction for transaction in transactions if transaction.is_ok and transaction.writes]
     by_end = sorted(commits, key=lambda commit: commit.ended)
     for read in (transaction for transaction in transactions if not transaction.writes):
+        if role := read.events[-1].get(SERVER_ROLE):
+            read.is_on_standby = role != PRIMARY
+            continue
         before = bisect(by_end, read.began, key=lambda commit: commit.ended)
         after = bisect(commits, read.ended, key=lambda commit: commit.began)
         neighbors = [*by_end[before - 1 : before], *commits[after : after + 1]]

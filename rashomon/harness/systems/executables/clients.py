@@ -19,7 +19,7 @@ Each line on a connection is a request, and gets a one-line response:
     {"transaction": "by turns"}                       a transaction that waits for each step; see `interactive_steps`
 
 An operation also has a `request_id`, which is the same for all its attempts. The client finds it in `self.request_id`.
-A response of a built-in client may also list `secrets`, which the harness then redacts, and a `new_response`.
+A response of a built-in client may also have `secrets`, which the harness then redacts, a `new_response` or a `server_role`.
 
 If a method raises an exception, the outcome of the operation is unknown, unless the class lists the exception in
 `not_done`. A bug in the client, such as an `IndexError`, says nothing about the system, so its outcome is unknown even
@@ -195,6 +195,7 @@ class Session:
         self.client_class, self.options, self.shared = client_class, options, shared
         self.rollback = rollback or Rollback()
         self._is_described = _is_described(client_class)
+        self._has_remarks = self._is_described or getattr(client_class, "reports_server_role", False) is True
         self.client: Any = None
         self.loop: asyncio.AbstractEventLoop | None = None
         self.address: tuple[str, float] = ("", 0.0)
@@ -250,7 +251,7 @@ class Session:
             return self._response("fail" if is_listed and not is_client_bug else "info", text)
 
     def _response(self, outcome: str, content: Any) -> str:
-        remarks = self.client.take_remarks() if self._is_described and self.client is not None else {}
+        remarks = self.client.take_remarks() if self._has_remarks and self.client is not None else {}
         return json.dumps({outcome: content, **remarks})
 
     def _perform(self, function: str, named: dict[str, Any]) -> Any:

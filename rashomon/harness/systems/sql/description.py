@@ -12,7 +12,6 @@ from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.systems.system import SystemOptions
 
 ALL_LEVELS = "all"
-PRIMARY = "primary"
 MAX_TABLES = 3
 
 _Port = Annotated[int, Field(ge=1, le=65535)]
