@@ -15,7 +15,7 @@ from typing import NamedTuple
 from rashomon.analysis.saved_runs import find_run
 from rashomon.harness.checkers.isolation.findings import LOST_WRITE
 from rashomon.harness.checkers.isolation.models import MODEL_OF, MODELS, READ_ATOMIC, IsolationModel, strongest
-from rashomon.harness.checkers.isolation.sql_runs import PARTS, AnomalySummary, PartSummary, indexes_of
+from rashomon.harness.checkers.isolation.sql_runs import PARTS, AnomalySummary, PartSummary, indexes_of, title_of_part
 from rashomon.harness.explore.real.state import Run
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.sql_levels import SQL_LEVELS
@@ -37,7 +37,7 @@ class Setting(NamedTuple):
     has_standby_reads: bool
 
     def __str__(self) -> str:
-        return f"{self.level} with reads on standbys" if self.has_standby_reads else self.level
+        return title_of_part(self.level, self.has_standby_reads)
 
 
 @dataclass

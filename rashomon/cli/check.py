@@ -24,6 +24,8 @@ from rashomon.cli.output.json_document import json_text
 from rashomon.cli.output.terminal import VERDICT_STYLE, LiveDisplay, console, print_finding, print_indented
 from rashomon.harness.checkers.check import AUTO, check
 from rashomon.harness.checkers.checker import CheckProgress, Limits
+from rashomon.harness.checkers.isolation.models import NAME as ISOLATION
+from rashomon.harness.checkers.isolation.sql_runs import PARTS, title_of_part
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
@@ -286,6 +288,9 @@ def _print_result(out: Console, result: CheckResult, explain: bool) -> None:
     """Print the verdict and the findings of one checker. With `explain`, show the operations as bars on a time axis."""
     if "strongest" in result.statistics:
         out.print(f"strongest: {' and '.join(result.statistics['strongest']) or 'none'}")
+    for part in result.statistics.get(PARTS, ()) if result.checker == ISOLATION else ():
+        title = title_of_part(part["level"], part["has_standby_reads"])
+        out.print(f"strongest at {title}: {' and '.join(part['strongest']) or 'none'}")
     verdict = f"[{VERDICT_STYLE[result.verdict]}]{result.verdict}[/]"
     # Some checkers summarize their result with the text of a finding. Its details are printed once, with the finding.
     is_repeated = any(finding.sentence == result.sentence for finding in result.findings)

@@ -199,7 +199,13 @@ class _HistoryCheck:
             return Result(Linearizable.name, "unknown", f"the check was canceled while {path} was being read")
 
     def _of_transaction_file(self, reader: HistoryReader, level: str, progress: _ReadingProgress) -> Result:
-        required = read_run_settings(reader.path).consistency_models if self.model == AUTO else ()
+        settings = read_run_settings(reader.path)
+        if settings.sql_options and self.initial is None:
+            from rashomon.harness.checkers.isolation.of_runs import check_stored_sql_run  # slow to import
+
+            result = check_stored_sql_run(reader.path, settings.sql_options, level, self.limits)
+            return with_stored_conditions(result, reader.path.parent)
+        required = settings.consistency_models if self.model == AUTO else ()
         if len(required) == 1 and required[0] in ISOLATION_LEVELS:
             level = required[0]
         read_and_check = partial(check_file, reader, level, self.limits, progress.report_operations, self.initial)

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
-import pytest
+import json
 
-from tests.support.sql_histories import APPEND, READ, checked, lost_update, one_by_one, with_standby_anomaly
+import pytest
+from click.testing import CliRunner
+
+from rashomon import check
+from rashomon.cli.check import check_command
+from rashomon.harness.errors import BadInput
+from tests.support.sql_histories import APPEND, LEVELS, READ, checked, lost_update, one_by_one, with_standby_anomaly
 
 
 def anomalies(findings):
@@ -73,3 +79,42 @@ def test_a_standby_stays_one_between_its_own_commits():
     history = with_standby_anomaly("n1")
     history[4]["server_role"] = "standby"
     assert checked(history, standbys="read").verdict == "valid"
+
+
+def store_run(directory, history, standbys="none"):
+    sql = {"default": "serializable", "levels": LEVELS, "standbys": standbys}
+    run = {"workload": {"name": "list-append"}, "checks": {"options": {"isolation": {"sql": sql}}}}
+    (directory / "run.yaml").write_text(json.dumps(run))
+    lines = [json.dumps({"index": index, **event}) + "\n" for index, event in enumerate(history)]
+    (directory / "history.jsonl").write_text("".join(lines))
+
+
+@pytest.mark.parametrize(
+    ("history", "standbys", "model", "verdict"),
+    [
+        (lost_update("x@rc"), "none", "auto", "valid"),
+        (lost_update("x@rr"), "none", "auto", "violation"),
+        (lost_update("x@rr"), "none", "isolation", "violation"),
+        (lost_update("x@rr"), "none", "read-committed", "valid"),
+        (lost_update("x@rc"), "none", "snapshot-isolation", "violation"),
+        (with_standby_anomaly("n2"), "unread", "serializable", "valid"),
+        (with_standby_anomaly("n2"), "read", "serializable", "violation"),
+    ],
+)
+def test_a_later_check_separates_the_levels_as_the_run_did(tmp_path, history, standbys, model, verdict):
+    store_run(tmp_path, history, standbys)
+    assert check(tmp_path, model).verdict == verdict
+
+
+def test_the_command_prints_the_strongest_level_of_each_part(tmp_path):
+    store_run(tmp_path, with_standby_anomaly("n2"), "read")
+    output = CliRunner().invoke(check_command, [str(tmp_path), "--model", "isolation"]).output
+    assert (
+        "strongest at serializable: strict-serializable\nstrongest at serializable with reads on standbys: " in output
+    )
+
+
+def test_edited_options_of_a_stored_run_are_rejected(tmp_path):
+    store_run(tmp_path, lost_update("x@rc"), "some")
+    with pytest.raises(BadInput, match=r"run\.yaml: the options of `isolation` are invalid"):
+        check(tmp_path)

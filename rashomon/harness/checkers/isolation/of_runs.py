@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar
 
 from msgspec import structs
-from pydantic import Field, field_validator
+from pydantic import Field, ValidationError, field_validator
 from pydantic_core import PydanticCustomError
 
-from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions
+from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits, run_checker
 from rashomon.harness.checkers.isolation.checker import STRONGEST, check_list
 from rashomon.harness.checkers.isolation.durability import MissingWrite, find_missing_writes
 from rashomon.harness.checkers.isolation.models import MODEL_OF
@@ -31,6 +31,7 @@ from rashomon.harness.checkers.text.describe import called, round_times, seen, w
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
+from rashomon.harness.history.validate import validate
 from rashomon.harness.history.values import single_line
 from rashomon.node.registry import unknown_name
 
@@ -123,6 +124,24 @@ class Isolation(Checker):
             sentence=f"{result.sentence}; {requirement}",
             statistics={**result.statistics, "demand": requirement},
         )
+
+
+def check_stored_sql_run(path: Path, stored_options: Mapping[str, Any], model: str, limits: Limits) -> CheckResult:
+    """Check the history of an SQL cluster as its run did. A `model` other than `STRONGEST` is required at every SQL level."""
+    requested = {} if model == STRONGEST else {"level": model, "reason": "that level was requested"}
+    checker = Isolation()
+    try:
+        checker.options = IsolationOptions.model_validate({**stored_options, **requested})
+        history = read_history(path)
+    except ValidationError as error:
+        raise BadInput(
+            f"{path.with_name('run.yaml')}: the options of `isolation` are invalid: restore the file"
+        ) from error
+    except BadHistory as error:
+        raise BadInput(str(error)) from error
+    if problems := validate(history):
+        raise BadInput(f"{path}: the history is malformed: {problems[0]}")
+    return run_checker(checker, history, CheckOptions(limits))
 
 
 def with_lost_writes_of_run(result: CheckResult, path: Path) -> CheckResult:

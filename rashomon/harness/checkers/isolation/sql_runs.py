@@ -55,7 +55,11 @@ class _SqlPart(NamedTuple):
 
     @property
     def title(self) -> str:
-        return self.level + (" with reads on standbys" if self.has_standby_reads else "")
+        return title_of_part(self.level, self.has_standby_reads)
+
+
+def title_of_part(level: str, has_standby_reads: bool) -> str:
+    return f"{level} with reads on standbys" if has_standby_reads else level
 
 
 def check_sql_run(

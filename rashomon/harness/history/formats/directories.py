@@ -14,7 +14,7 @@ import re
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import exists_or_raise, reject_links
@@ -107,6 +107,8 @@ class RunSettings(NamedTuple):
     """The name of the workload, or the name of a Jepsen test, which often contains it."""
     consistency_models: tuple[str, ...] = ()
     """The consistency models that the test required of transactions."""
+    sql_options: dict[str, Any] | None = None
+    """The options of the checker `isolation`, if the run is that of an SQL cluster."""
 
 
 def read_run_settings(history: Path) -> RunSettings:
@@ -114,9 +116,13 @@ def read_run_settings(history: Path) -> RunSettings:
     if is_history_of_run(history):
         from rashomon.harness.yaml_document import read_document  # slow to import
 
+        settings = RunSettings()
         with suppress(BadInput, KeyError, TypeError):
-            return RunSettings(str(read_document(history.parent / "run.yaml").data["workload"]["name"]))
-        return RunSettings()
+            run = read_document(history.parent / "run.yaml").data
+            settings = RunSettings(str(run["workload"]["name"]))
+            if (options := run["checks"]["options"]["isolation"])["sql"]:
+                return settings._replace(sql_options=options)
+        return settings
     directory, head = Path(os.path.realpath(history.parent)), ""
     with suppress(OSError):
         if (directory / "jepsen.log").is_file() and history.name in ("history.edn", "history.txt", "jepsen.log"):
