@@ -18,7 +18,7 @@ from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.redact import learn_secrets
-from rashomon.harness.systems.sql.client import call
+from rashomon.harness.systems.sql.client import LOGIN_REJECTED, call
 from rashomon.harness.systems.start_lines.lines import ports_by_replica
 from rashomon.node.protocol import Outcome
 
@@ -116,9 +116,9 @@ class _Prober:
                 if outcome.type == "ok":
                     self._port_by_replica[replica] = port
                     return True
-                if rank == 0 or error.name == "LoginRejected":
+                if rank == 0 or error.name == LOGIN_REJECTED:
                     self._error_by_replica[replica] = error
-                if error.name == "LoginRejected":
+                if error.name == LOGIN_REJECTED:
                     since = rejected_since.setdefault(replica, time.monotonic())
                     return time.monotonic() - since > _PATIENCE_SECONDS  # a step may still be creating the user
             return False
@@ -126,7 +126,7 @@ class _Prober:
         self._poll(self._replicas, has_port)
         if self._port_by_replica:
             return
-        if rejected := [error for error in self._error_by_replica.values() if error.name == "LoginRejected"]:
+        if rejected := [error for error in self._error_by_replica.values() if error.name == LOGIN_REJECTED]:
             raise BadInput(
                 f"cannot log in: {rejected[0].message}. Check the user, the password and the database in the URL, and that the "
                 "server accepts this user over TCP"

@@ -33,7 +33,9 @@ _SQLITE_NEEDS_FILE = (
 _ENCODE = "percent-encode any special characters in the password, such as %40 for @ and %26 for &"
 
 _PASSWORD_NAMES = ("password", "passwd", "pwd")
-_SECRET_NAMES = (*_PASSWORD_NAMES, "sslpassword", "oauth_client_secret", "scram_client_key", "scram_server_key")
+OTHER_SECRET_NAMES = ("sslpassword", "oauth_client_secret", "scram_client_key", "scram_server_key")
+"""The secret parameters of libpq, apart from the password."""
+_SECRET_NAMES = (*_PASSWORD_NAMES, *OTHER_SECRET_NAMES)
 _PARAMETERS = {
     "postgresql": (
         "application_name", "channel_binding", "client_encoding", "connect_timeout", "dbname",

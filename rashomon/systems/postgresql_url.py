@@ -23,7 +23,9 @@ from rashomon.harness.systems.database_driver import (
 from rashomon.systems.postgresql_client import PostgreSQL, ResponseTimeouts
 from rashomon.systems.sql_session import LoginRejected, Rejected, SqlSession, StatementResult
 
-_LOGIN_ERROR = re.compile(r'password|pg_hba\.conf|(role|database) ".*" does not exist|permission denied|not permitted')
+_LOGIN_ERROR = re.compile(
+    r'password|private key file|pg_hba\.conf|(role|database) ".*" does not exist|permission denied|not permitted'
+)
 """libpq has no code for the error of a connection."""
 
 

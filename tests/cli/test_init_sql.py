@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from rashomon.cli.new_system import sql
 from rashomon.examples.sql_survey import SqlSurvey
+from rashomon.faults.cluster import ClusterError
 from tests.cli.test_init import written
 from tests.cli.test_init_compose import directory, said  # noqa: F401
 
@@ -64,3 +67,17 @@ def test_the_variable_of_a_standby_does_not_replace_the_password(monkeypatch):
     assert "export RASHOMON_SQL_PASSWORD=" in output
     monkeypatch.setenv("RASHOMON_SQL_PASSWORD", "pw-1")
     assert written("store")[1].client_options["secrets"] == {"password": "pw-1"}
+
+
+def test_the_password_of_a_key_file_goes_into_a_variable_too(monkeypatch, surveyed_secrets):
+    services = 'node1: {image: "postgres:16"}\nnode2: {image: "postgres:16"}'
+    output = said(services, None, "--client", "postgresql://ann:pw-1@localhost/shop?sslkey=/ann.key&sslpassword=pw-2")
+    assert "export PGPASSWORD=" in output and "export RASHOMON_SQL_SSLPASSWORD=" in output
+    assert "pw-2" not in output + Path("store.yaml").read_text()
+    monkeypatch.setenv("PGPASSWORD", "pw-1")
+    system = written("store")[1]
+    with pytest.raises(ClusterError, match="RASHOMON_SQL_SSLPASSWORD is not set: set it to the sslpassword"):
+        dict(system.client_options)
+    monkeypatch.setenv("RASHOMON_SQL_SSLPASSWORD", "pw-2")
+    assert surveyed_secrets == system.client_options["secrets"] == {"password": "pw-1", "sslpassword": "pw-2"}
+    assert "pw-2" not in str(system.client_command)

@@ -24,7 +24,7 @@ from rashomon.harness.runner.choice import runner_for_systems
 from rashomon.harness.systems.compose.file import published_ports
 from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.systems.software import require_software
-from rashomon.harness.systems.sql.client import DRIVER_BY_SCHEME
+from rashomon.harness.systems.sql.client import DRIVER_BY_SCHEME, PASSWORD_VARIABLE_BY_SCHEME
 from rashomon.harness.text import join_names
 
 if TYPE_CHECKING:
@@ -34,8 +34,6 @@ _MYSQL_URL = "mysql://root@localhost/rashomon"
 URL_BY_CLIENT = {"postgresql": "postgresql://postgres@localhost/postgres", "mariadb": _MYSQL_URL, "galera": _MYSQL_URL}
 """What the names of built-in clients mean with start lines, which do not create the table of such a client."""
 _PORT_BY_SCHEME = {"postgresql": 5432, "mysql": 3306}
-_VARIABLE_BY_SCHEME = {"postgresql": "PGPASSWORD", "mysql": "MYSQL_PWD"}
-_SPARE_VARIABLE = "RASHOMON_SQL_PASSWORD"
 _CLIENT_BY_SCHEME = {"postgresql": "postgresql", "mysql": "mariadb"}
 _SESSIONS_BY_SCHEME = {
     "postgresql": "[SET synchronous_commit = on, SET synchronous_commit = local]",
@@ -64,7 +62,7 @@ def client_from_url(text: str, start: ReplicaSetup, port: int | None) -> NewClie
     """Start the cluster, and return the client that fits it. Raises `BadInput` or `ClusterError`."""
     check_url(text, is_running="addresses" in start.keys)
     url = parse_url(text)
-    usual_variable = _VARIABLE_BY_SCHEME[url.scheme]
+    usual_variable = PASSWORD_VARIABLE_BY_SCHEME[url.scheme]
     password = url.secrets.get("password") or _password_of_service(start, url) or os.environ.get(usual_variable)
     secrets = {**url.secrets, **({"password": password} if password else {})}
     learn_secrets(secrets.values())
@@ -84,13 +82,16 @@ def client_from_url(text: str, start: ReplicaSetup, port: int | None) -> NewClie
     if survey.has_writable_standbys:
         section["primary"] = survey.writers[0]
     client = NewClient("", remarks=[visible(redact(line)) for line in _describe(survey)], is_complete=True)
-    if password:
-        variable, is_set = _password_variable(start, password, usual_variable)
-        section["password_variable"] = variable
-        client.variables = {variable: password}
+    for secret, value in secrets.items():
+        variable, is_set = _variable_of_secret(start, secret, value, usual_variable)
+        if secret == "password":
+            section["password_variable"] = variable
+        else:
+            section.setdefault("secret_variables", {})[secret] = variable
+        client.variables = {**client.variables, variable: value}
         if not is_set:
-            client.remarks.append(f"Before a run, set the environment variable {variable} to the password.")
-            client.unset_variables = [variable]
+            client.remarks.append(f"Before a run, set the environment variable {variable} to the {secret}.")
+            client.unset_variables.append(variable)
     if (survey.separate and len(members) == 1) or (others and "run" in start.keys):
         client.missing.append(
             f"A write to {survey.writers[0]} has not reached {join_names(others)}: add the steps that set up the "
@@ -134,18 +135,19 @@ def _password_of_service(start: ReplicaSetup, url: DatabaseUrl) -> str:
     return next((login.password for login in logins if login.password and login.user == url.user), "")
 
 
-def _password_variable(start: ReplicaSetup, password: str, usual_variable: str) -> tuple[str, bool]:
-    """Return the variable from which a run can take the password, and whether it already has that value.
+def _variable_of_secret(start: ReplicaSetup, secret: str, value: str, usual_variable: str) -> tuple[str, bool]:
+    """Return the variable from which a run can take a secret, such as `password`, and whether it already has that value.
 
     A run prefers the value of the first service that has the variable, such as the `PGPASSWORD` of a standby.
     """
     services = start.compose.replicas if start.compose else ()
     of_services = ChainMap(*(dict(service.environment) for service in services))
-    for name, value in of_services.items():
-        if value == password and ("PASS" in name.upper() or "PWD" in name.upper()):
+    for name, known in of_services.items():
+        if known == value and ("PASS" in name.upper() or "PWD" in name.upper()):
             return name, True
-    name = _SPARE_VARIABLE if usual_variable in of_services else usual_variable
-    return name, os.environ.get(name) == password
+    is_usual = secret == "password" and usual_variable not in of_services
+    name = usual_variable if is_usual else f"RASHOMON_SQL_{secret.upper()}"
+    return name, os.environ.get(name) == value
 
 
 def _section_text(section: Mapping[str, Any], scheme: str, has_standbys: bool) -> str:

@@ -210,6 +210,7 @@ SQL = {
     "url": "postgresql://ann@localhost/shop",
     "port": 5433,
     "password_variable": "SECRET",
+    "secret_variables": {"sslpassword": "KEY_SECRET"},
     "primary": "n1",
     "standby_reads": False,
     "sessions": ["SET a = 1"],

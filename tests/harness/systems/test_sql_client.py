@@ -6,12 +6,15 @@ import json
 
 import pytest
 
+from rashomon.faults import timing
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.sql_levels import level_of_key
 from rashomon.harness.systems.executables.clients import Session
 from rashomon.harness.systems.external_client import OperationFormat
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.workloads import make_workload
+from rashomon.node.protocol import Outcome
 from rashomon.systems.sql_products import promises_of
 from rashomon.systems.sql_session import Rejected, RolledBack, SqlSession, StatementResult
 from tests.harness.explore.test_real_search import has_strace, search_of  # noqa: F401
@@ -144,10 +147,80 @@ def describe(directory, sql=None, **keys):
     return directory / "store.yaml"
 
 
-def test_a_password_in_the_url_is_rejected_without_being_quoted(tmp_path):
-    with pytest.raises(BadInput, match="password_variable") as error:
-        load_external_system(str(describe(tmp_path, {"url": "postgresql://ann:hunter2@localhost/shop"})))
+@pytest.mark.parametrize(
+    ("sql", "advice"),
+    [
+        ({"url": "postgresql://ann:hunter2@localhost/shop"}, "use `password_variable`"),
+        ({"url": f"{URL}?sslpassword=hunter2"}, "use `secret_variables`"),
+        ({"secret_variables": {"sslkey": "KEY"}}, "use one of sslpassword"),
+        ({"url": "mysql://ann@localhost/shop", "secret_variables": {"sslpassword": "KEY"}}, "remove it"),
+        ({"sessions": ["SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"]}, "options: {isolation: "),
+        ({"sessions": [["SET a = 1", "set default_transaction_isolation to serializable"]]}, "options: {isolation: "),
+        ({"sessions": ["SET @@session.tx_isolation = 'SERIALIZABLE'"]}, "options: {isolation: "),
+        ({"url": f"{URL}?options=-cdefault_transaction_isolation%3Dserializable"}, "options: {isolation: "),
+        ({"sessions": ["SET LOCAL synchronous_commit = off"]}, "write `SET NAME = VALUE`"),
+    ],
+)
+def test_secrets_and_settings_without_effect_are_rejected(tmp_path, sql, advice):
+    with pytest.raises(BadInput, match=advice) as error:
+        load_external_system(str(describe(tmp_path, sql)))
     assert "hunter2" not in str(error.value)
+
+
+def test_other_settings_with_similar_names_are_accepted(tmp_path):
+    load_external_system(str(describe(tmp_path, {"sessions": ["SET transaction_timeout = 100"]})))
+    sessions = ["SET LOCAL innodb_snapshot_isolation = ON", "SET tidb_skip_isolation_level_check = 1"]
+    load_external_system(str(describe(tmp_path, {"url": "mysql://ann@localhost/shop", "sessions": sessions})))
+
+
+class Replicas:
+    """A clock, and a client whose connections fail with the error that a function returns for a replica and a time."""
+
+    def __init__(self, error_at):
+        self.now = 0.0
+        self._error_at = error_at
+
+    def sleep(self, seconds):
+        self.now += seconds
+
+    def open(self, replica, seconds):
+        if error := self._error_at(replica, self.now):
+            raise ConnectionError(error)
+
+    def invoke(self, operation, request):
+        return Outcome.ok(None)
+
+    def close(self): ...
+
+    def prepare(self, directory):
+        client = load_external_system(str(describe(directory, {"password_variable": "SHOP_PASSWORD"}))).client_kind
+        with timing.using_clock(lambda: self.now, self.sleep):
+            client.prepare_cluster(["n1", "n2"], lambda: self, 60)
+
+
+REJECTED = "LoginRejected: password authentication failed"
+
+
+def test_a_wrong_password_stops_the_start_early(tmp_path):
+    replicas = Replicas(lambda replica, now: REJECTED)
+    with pytest.raises(
+        ClusterError, match=r"cannot log in: password authentication failed\. Set .* SHOP_PASSWORD to the"
+    ):
+        replicas.prepare(tmp_path)
+    assert replicas.now < 11
+
+
+@pytest.mark.parametrize(
+    "error_at",
+    [
+        lambda replica, now: now < 5 and REJECTED,
+        lambda replica, now: now < 40 and (REJECTED if replica == "n2" else "ConnectionError: starting up"),
+        lambda replica, now: now < 40 and replica == "n2" and REJECTED,
+    ],
+    ids=["the user is created late", "the primary starts late", "the user is replicated late"],
+)
+def test_a_login_may_be_rejected_while_the_cluster_starts(tmp_path, error_at):
+    Replicas(error_at).prepare(tmp_path)
 
 
 @pytest.mark.slow

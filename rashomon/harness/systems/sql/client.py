@@ -20,6 +20,7 @@ from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.redact import learn_secrets
 from rashomon.harness.systems.software import DRIVERS
 from rashomon.harness.systems.sql.description import ALL_LEVELS, SqlDescription, spell_level
+from rashomon.harness.text import join_names
 from rashomon.node.protocol import Outcome
 
 _CLASS_BY_SCHEME = {"postgresql": "postgresql_url.py:PostgreSQLSession", "mysql": "mysql_url.py:MySQLSession"}
@@ -29,6 +30,10 @@ _MAX_CLIENTS = 20
 _MAX_RATE = 300
 _SETUP_TIMEOUT_SECONDS = 10.0
 _PAUSE_SECONDS = 0.2
+_MIN_LOGIN_SECONDS = 3.0
+"""How long all replicas may reject the login, or a sixth of the time for the start. A script may still be creating the user."""
+LOGIN_REJECTED = "LoginRejected"
+PASSWORD_VARIABLE_BY_SCHEME = {"postgresql": "PGPASSWORD", "mysql": "MYSQL_PWD"}
 _MARKER = "rashomon-ready"
 
 
@@ -97,13 +102,13 @@ class DescribedSqlClient(ClientInterface):
 
     def secret_options(self, service_variables: Callable[[], Mapping[str, str]]) -> Mapping[str, Any]:
         secrets = dict(self.section.parsed_url.secrets)
-        if name := self.section.password_variable:
-            password = service_variables().get(name, os.environ.get(name))
-            if password is None:
+        for secret, variable in self.section.variable_by_secret.items():
+            value = service_variables().get(variable, os.environ.get(variable))
+            if value is None:
                 raise ClusterError(
-                    f"the environment variable {name} is not set: set it to the password of the database"
+                    f"the environment variable {variable} is not set: set it to the {secret} of the database"
                 )
-            secrets["password"] = password
+            secrets[secret] = value
         learn_secrets(secrets.values())
         return {"secrets": secrets}
 
@@ -114,14 +119,32 @@ class DescribedSqlClient(ClientInterface):
             ("create_tables", any, "no replica could create the tables"),
             ("require_tables", all, "the tables have not reached every replica"),
         ):
-            error_by_replica: dict[str, str] = {}
+            error_by_replica: dict[str, OperationError] = {}
+            rejected_since: float | None = None
             while not is_enough(_succeeds(connect, replica, function, error_by_replica) for replica in replicas):
-                if timing.monotonic() > deadline:
-                    errors = "; ".join(f"{replica}: {error}" for replica, error in error_by_replica.items())
+                now = timing.monotonic()
+                rejections = [error for error in error_by_replica.values() if error.name == LOGIN_REJECTED]
+                if len(rejections) < len(replicas):
+                    rejected_since = None
+                elif rejected_since is None:
+                    rejected_since = now
+                is_lasting = rejected_since is not None and now - rejected_since > max(_MIN_LOGIN_SECONDS, seconds / 6)
+                if is_lasting or (now > deadline and rejections and is_enough is any):
+                    raise ClusterError(f"cannot log in: {rejections[0].message}. {self._login_advice}")
+                if now > deadline:
+                    errors = "; ".join(
+                        f"{name}: {error.message or error.name}" for name, error in error_by_replica.items()
+                    )
                     raise ClusterError(
                         f"{problem} ({errors}). If the cluster only needs more time, raise `ready_seconds`"
                     )
                 timing.sleep(_PAUSE_SECONDS)
+
+    @property
+    def _login_advice(self) -> str:
+        variable_by_secret = {"password": PASSWORD_VARIABLE_BY_SCHEME[self._scheme], **self.section.variable_by_secret}
+        settings = join_names([f"{variable} to the {secret}" for secret, variable in variable_by_secret.items()])
+        return f"Set the environment variable {settings}, and check the user and the database in `sql.url`"
 
 
 def call(
@@ -136,10 +159,11 @@ def call(
             return Outcome.info(str(error))
 
 
-def _succeeds(connect: Callable[[], Client], replica: str, function: str, error_by_replica: dict[str, str]) -> bool:
+def _succeeds(
+    connect: Callable[[], Client], replica: str, function: str, error_by_replica: dict[str, OperationError]
+) -> bool:
     outcome = call(connect(), replica, function, _MARKER)
     error_by_replica.pop(replica, None)
     if outcome.type != "ok":
-        error = OperationError.parse(outcome.error or "")
-        error_by_replica[replica] = error.message or error.name
+        error_by_replica[replica] = OperationError.parse(outcome.error or "")
     return outcome.type == "ok"

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+import re
+from typing import Annotated, Any, Literal, Self
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_validator
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_validator, model_validator
 
-from rashomon.harness.database_url import DatabaseUrl, parse_url
+from rashomon.harness.database_url import OTHER_SECRET_NAMES, DatabaseUrl, parse_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.systems.system import SystemOptions
@@ -15,6 +16,9 @@ ALL_LEVELS = "all"
 MAX_TABLES = 3
 
 _Port = Annotated[int, Field(ge=1, le=65535)]
+_Variable = Annotated[str, Field(pattern=r"^[A-Za-z_]\w*$")]
+_SETS_LEVEL = re.compile(r"\bisolation\s+level\b|(transaction|\btx)_isolation\b", re.IGNORECASE)
+_NEEDS_TRANSACTION = re.compile(r"\s*SET\s+(LOCAL|TRANSACTION)\b", re.IGNORECASE)
 
 
 def spell_level(setting: Any) -> Any:
@@ -43,6 +47,10 @@ class SqlDescription(BaseModel):
         description="The environment variable with the password. With `compose`, the variables of the replicas' services take "
         "precedence. By default, the password comes from `PGPASSWORD` or `MYSQL_PWD`.",
     )
+    secret_variables: dict[str, _Variable] = Field(
+        default={},
+        description="The environment variable for each other secret of libpq, as in `{sslpassword: KEY_PASSWORD}`.",
+    )
     primary: str = Field(
         default="",
         pattern=r"^(n[1-9]\d*)?$",
@@ -53,7 +61,7 @@ class SqlDescription(BaseModel):
     sessions: list[str | list[str]] = Field(
         default=[],
         description="The statements that a connection runs first. Each entry is a statement or a list of them, and the "
-        "connections use the entries in turn.",
+        "connections use the entries in turn. They cannot set the isolation level.",
     )
 
     @field_validator("url")
@@ -65,13 +73,39 @@ class SqlDescription(BaseModel):
             url = parse_url(text, finds_secrets=False)
         except BadInput as error:
             raise ValueError(str(error)) from None
-        if url.secrets:
-            raise ValueError(
-                "every run copies this file, so remove the password from the URL, and use `password_variable`"
-            )
+        for name in url.secrets:
+            key = "password_variable" if name == "password" else "secret_variables"
+            raise ValueError(f"every run copies this file, so remove the {name} from the URL, and use `{key}`")
         if url.scheme == "sqlite":
             raise ValueError("SQLite has no replicas: name its URL in a campaign's `systems` instead")
         return text
+
+    @model_validator(mode="after")
+    def _has_only_effective_settings(self) -> Self:
+        url = parse_url(self.url, finds_secrets=False)
+        known = OTHER_SECRET_NAMES if url.scheme == "postgresql" else ()
+        if unknown := sorted(self.secret_variables.keys() - known):
+            advice = f"use one of {', '.join(known)}" if known else "remove it"
+            raise ValueError(f"`secret_variables` cannot have `{unknown[0]}` with {url.scheme}://: {advice}")
+        statements = [text for entry in self.sessions for text in ([entry] if isinstance(entry, str) else entry)]
+        for place, texts in (("`sessions`", statements), ("the URL", [url.parameters.get("options", "")])):
+            if any(map(_SETS_LEVEL.search, texts)):
+                raise ValueError(
+                    f"the isolation level in {place} would have no effect, because each transaction sets its own: remove it. "
+                    "To test one level, write `options: {isolation: repeatable read}` next to `sql`. To mix several, list only "
+                    "those under `levels`"
+                )
+        if url.scheme == "postgresql" and (
+            match := next(filter(None, map(_NEEDS_TRANSACTION.match, statements)), None)
+        ):
+            raise ValueError(
+                f"`SET {match[1].upper()}` in `sessions` would have no effect outside a transaction: write `SET NAME = VALUE`"
+            )
+        return self
+
+    @property
+    def variable_by_secret(self) -> dict[str, str]:
+        return ({"password": self.password_variable} if self.password_variable else {}) | self.secret_variables
 
     @property
     def parsed_url(self) -> DatabaseUrl:
