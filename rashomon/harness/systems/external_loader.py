@@ -69,7 +69,10 @@ def _client_of(description: Description, path: Path, source: ClientClass | None)
     if description.command is not None:
         return CommandClient(path, description.command)
     if description.sql is not None:
-        return DescribedSqlClient(description.sql, description.leader_role is not None, description.levels)
+        has_ended_setup = bool(description.start) and not description.after_each_start
+        return DescribedSqlClient(
+            description.sql, description.leader_role is not None, description.levels, has_ended_setup
+        )
     return ClassClient(path.parent, description.client, source)
 
 

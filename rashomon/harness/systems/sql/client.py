@@ -30,8 +30,9 @@ _MAX_CLIENTS = 20
 _MAX_RATE = 300
 _SETUP_TIMEOUT_SECONDS = 10.0
 _PAUSE_SECONDS = 0.2
-_MIN_LOGIN_SECONDS = 3.0
-"""How long all replicas may reject the login, or a sixth of the time for the start. A script may still be creating the user."""
+_LOGIN_SECONDS = 3.0
+"""How long all replicas may reject the login."""
+_LOGIN_SECONDS_DURING_SETUP = 15.0
 LOGIN_REJECTED = "LoginRejected"
 PASSWORD_VARIABLE_BY_SCHEME = {"postgresql": "PGPASSWORD", "mysql": "MYSQL_PWD"}
 _MARKER = "rashomon-ready"
@@ -51,7 +52,11 @@ class DescribedSqlClient(ClientInterface):
         ]
     }
 
-    def __init__(self, section: SqlDescription, has_standbys: bool, levels: Mapping[str, str]) -> None:
+    def __init__(
+        self, section: SqlDescription, has_standbys: bool, levels: Mapping[str, str], has_ended_setup: bool
+    ) -> None:
+        """Without `has_ended_setup`, a script or a service may still be creating the user when the cluster has started."""
+        self._has_ended_setup = has_ended_setup
         self.section = section
         self._levels = levels
         self._offered = [level for level in SQL_LEVELS if level in map(spell_level, levels)] or SQL_LEVELS[1:]
@@ -115,21 +120,20 @@ class DescribedSqlClient(ClientInterface):
     def prepare_cluster(self, replicas: Sequence[str], connect: Callable[[], Client], seconds: float) -> None:
         """Create the tables on a replica that takes writes, and wait until every replica has them."""
         deadline = timing.monotonic() + seconds
+        login_seconds = _LOGIN_SECONDS if self._has_ended_setup else _LOGIN_SECONDS_DURING_SETUP
         for function, is_enough, problem in (
             ("create_tables", any, "no replica could create the tables"),
             ("require_tables", all, "the tables have not reached every replica"),
         ):
             error_by_replica: dict[str, OperationError] = {}
-            rejected_since: float | None = None
+            login_deadline = deadline
             while not is_enough(_succeeds(connect, replica, function, error_by_replica) for replica in replicas):
                 now = timing.monotonic()
                 rejections = [error for error in error_by_replica.values() if error.name == LOGIN_REJECTED]
-                if len(rejections) < len(replicas):
-                    rejected_since = None
-                elif rejected_since is None:
-                    rejected_since = now
-                is_lasting = rejected_since is not None and now - rejected_since > max(_MIN_LOGIN_SECONDS, seconds / 6)
-                if is_lasting or (now > deadline and rejections and is_enough is any):
+                login_deadline = (
+                    min(login_deadline, now + login_seconds) if len(rejections) == len(replicas) else deadline
+                )
+                if rejections and is_enough is any and now > login_deadline:
                     raise ClusterError(f"cannot log in: {rejections[0].message}. {self._login_advice}")
                 if now > deadline:
                     errors = "; ".join(
