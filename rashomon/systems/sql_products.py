@@ -46,10 +46,13 @@ def promises_of(scheme: str, value_of: Callable[[str], str], has_several_writers
         return "TiDB", _TIDB | (_SNAPSHOTS if is_optimistic and not retries_commits else {})
     if not value_of("@@innodb_page_size") or value_of("@@default_storage_engine") != "InnoDB":
         return "", _UNKNOWN
-    detects_conflicts = value_of("@@wsrep_on") in ("1", "ON") or value_of("@@group_replication_group_name")
+    is_group = bool(value_of("@@group_replication_group_name"))
+    detects_conflicts = value_of("@@wsrep_on") in ("1", "ON") or is_group
     if has_several_writers and not detects_conflicts:  # asynchronous replication in both directions
         return "", _UNKNOWN
     levels = _INNODB | (_SNAPSHOTS if value_of("@@innodb_snapshot_isolation") == "1" else {})
-    if has_several_writers:  # Galera and Group Replication do not replicate the locks of reads
+    # With EVENTUAL, a new primary takes transactions while it still applies those of the old one, as if both were writers.
+    has_early_failover = is_group and value_of("@@group_replication_consistency") in ("", "EVENTUAL")
+    if has_several_writers or has_early_failover:  # Galera and Group Replication do not replicate the locks of reads
         levels["serializable"] = "read-committed"
     return "MariaDB" if "MariaDB" in version else "MySQL", levels

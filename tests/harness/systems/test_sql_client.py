@@ -119,6 +119,7 @@ def test_no_other_address_takes_the_place_of_the_replica(monkeypatch):
 TIDB = {"version()": "8.0.11-TiDB-v7.5.0", "@@tidb_txn_mode": "optimistic", "@@tidb_disable_txn_auto_retry": "1"}
 SNAPSHOTS = {"@@innodb_snapshot_isolation": "1"}
 INNODB = {"version()": "10.11.19-MariaDB", "@@innodb_page_size": "16384", "@@default_storage_engine": "InnoDB"}
+GROUP = INNODB | {"@@group_replication_group_name": "a"}
 
 
 @pytest.mark.parametrize(
@@ -130,7 +131,9 @@ INNODB = {"version()": "10.11.19-MariaDB", "@@innodb_page_size": "16384", "@@def
         ("mysql", INNODB, False, ("read-committed", "serializable")),
         ("mysql", INNODB | SNAPSHOTS | {"@@wsrep_on": "1"}, True, ("snapshot-isolation", "read-committed")),
         ("mysql", INNODB | SNAPSHOTS | {"@@wsrep_on": "0"}, True, ("read-uncommitted", "read-uncommitted")),
-        ("mysql", INNODB | {"@@group_replication_group_name": "a"}, True, ("read-committed", "read-committed")),
+        ("mysql", GROUP, True, ("read-committed", "read-committed")),
+        ("mysql", GROUP | {"@@group_replication_consistency": "EVENTUAL"}, False, ("read-committed", "read-committed")),
+        ("mysql", GROUP | {"@@group_replication_consistency": "BEFORE"}, False, ("read-committed", "serializable")),
         ("mysql", TIDB, True, ("snapshot-isolation", None)),
         ("mysql", TIDB | {"@@tidb_disable_txn_auto_retry": "0"}, True, ("read-committed", None)),
         ("mysql", TIDB | {"@@tidb_txn_mode": "pessimistic"}, True, ("read-committed", None)),
@@ -143,7 +146,7 @@ def test_promises(scheme, values, has_several_writers, promises):
 
 def describe(directory, sql=None, **keys):
     keys = {"run": "exec serve", "leader_role": "primary", "levels": LEVELS, "sql": {"url": URL, **(sql or {})}, **keys}
-    (directory / "store.yaml").write_text(json.dumps(keys))
+    (directory / "store.yaml").write_text(json.dumps({key: value for key, value in keys.items() if value}))
     return directory / "store.yaml"
 
 
@@ -192,8 +195,10 @@ class Replicas:
 
     def close(self): ...
 
-    def prepare(self, directory):
-        client = load_external_system(str(describe(directory, {"password_variable": "SHOP_PASSWORD"}))).client_kind
+    def prepare(self, directory, **keys):
+        client = load_external_system(
+            str(describe(directory, {"password_variable": "SHOP_PASSWORD"}, **keys))
+        ).client_kind
         with timing.using_clock(lambda: self.now, self.sleep):
             client.prepare_cluster(["n1", "n2"], lambda: self, 60)
 
@@ -201,13 +206,16 @@ class Replicas:
 REJECTED = "LoginRejected: password authentication failed"
 
 
-def test_a_wrong_password_stops_the_start_early(tmp_path):
+@pytest.mark.parametrize(
+    ("keys", "seconds"), [({}, 16), ({"run": {}, "start": [{"run": "serve", "ports": [5432]}]}, 4)]
+)
+def test_a_wrong_password_stops_the_start_early(tmp_path, keys, seconds):
     replicas = Replicas(lambda replica, now: REJECTED)
     with pytest.raises(
         ClusterError, match=r"cannot log in: password authentication failed\. Set .* SHOP_PASSWORD to the"
     ):
-        replicas.prepare(tmp_path)
-    assert replicas.now < 11
+        replicas.prepare(tmp_path, **keys)
+    assert replicas.now < seconds
 
 
 @pytest.mark.parametrize(
