@@ -427,16 +427,19 @@ class _Trial:
 
     def _wait_for_joins(self) -> None:
         """Wait if only some servers have a child that listens. It may receive data, before they open the clients' port."""
-        before = ports_by_replica(self.lines)
-        joining = [replica for replica in before if has_listening_child(self._servers(replica))]
+        ports_by_joiner: dict[str, Sequence[int]] = {}
 
-        def has_joined(replica: str) -> bool:
-            has_new_port = ports_by_replica(self.lines)[replica] != before[replica]
-            return has_new_port and not has_listening_child(self._servers(replica))
+        def have_all_joined() -> bool:
+            """A further replica may have begun to join since the last call."""
+            ports = ports_by_replica(self.lines)
+            joining = [replica for replica in ports if has_listening_child(self._servers(replica))]
+            for replica in joining:
+                ports_by_joiner.setdefault(replica, ports[replica])
+            return not joining and all(ports[replica] != before for replica, before in ports_by_joiner.items())
 
-        if 0 < len(joining) < len(before):
+        if not have_all_joined() and len(ports_by_joiner) < len(self._pasted_by_replica):
             began = time.monotonic()
-            self._wait(lambda: self._settles_idly() and all(map(has_joined, joining)), 2 * _LINE_SECONDS)
+            self._wait(lambda: self._settles_idly() and have_all_joined(), 2 * _LINE_SECONDS)
             self.longest_seconds += time.monotonic() - began
 
     def _reject_whole_clusters(self) -> None:
