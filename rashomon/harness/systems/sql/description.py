@@ -11,6 +11,7 @@ from rashomon.harness.database_url import OTHER_SECRET_NAMES, DatabaseUrl, parse
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.systems.system import SystemOptions
+from rashomon.harness.yaml_document import validation_error
 
 ALL_LEVELS = "all"
 MAX_TABLES = 3
@@ -86,20 +87,22 @@ class SqlDescription(BaseModel):
         known = OTHER_SECRET_NAMES if url.scheme == "postgresql" else ()
         if unknown := sorted(self.secret_variables.keys() - known):
             advice = f"use one of {', '.join(known)}" if known else "remove it"
-            raise ValueError(f"`secret_variables` cannot have `{unknown[0]}` with {url.scheme}://: {advice}")
+            raise validation_error(f"{url.scheme}:// has no secret `{unknown[0]}`: {advice}", "secret_variables")
         statements = [text for entry in self.sessions for text in ([entry] if isinstance(entry, str) else entry)]
-        for place, texts in (("`sessions`", statements), ("the URL", [url.parameters.get("options", "")])):
+        for key, texts in (("sessions", statements), ("url", [url.parameters.get("options", "")])):
             if any(map(_SETS_LEVEL.search, texts)):
-                raise ValueError(
-                    f"the isolation level in {place} would have no effect, because each transaction sets its own: remove it. "
+                raise validation_error(
+                    f"the isolation level in `{key}` would have no effect, because each transaction sets its own: remove it. "
                     "To test one level, write `options: {isolation: repeatable read}` next to `sql`. To mix several, list only "
-                    "those under `levels`"
+                    "those under `levels`",
+                    key,
                 )
         if url.scheme == "postgresql" and (
             match := next(filter(None, map(_NEEDS_TRANSACTION.match, statements)), None)
         ):
-            raise ValueError(
-                f"`SET {match[1].upper()}` in `sessions` would have no effect outside a transaction: write `SET NAME = VALUE`"
+            raise validation_error(
+                f"`SET {match[1].upper()}` in `sessions` would have no effect outside a transaction: write `SET NAME = VALUE`",
+                "sessions",
             )
         return self
 
