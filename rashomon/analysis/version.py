@@ -10,7 +10,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
@@ -30,6 +30,7 @@ _CHECKSUM_LENGTH = 12
 _NUMBER = re.compile(r"(?<![\d.])\d+\.\d+(?:\.\d+)?(?!\.?\d)")
 _ASSIGNMENT = re.compile(r"\w+=")
 _PREFIXES = ("exec", "env", "nohup")
+_PATH_SETTING = re.compile(r"(export\s+)?PATH=\S+")
 _LAUNCHER = re.compile(
     r"(python|pypy|ruby|perl|php|lua|luajit)[\d.]*|(ba|da|z)?sh|java|node|deno|bun|npm|npx|yarn|go|cargo|dotnet|erl|elixir|mix|"
     r"uv|uvicorn|gunicorn|flask|make|mvn|gradle|docker|sudo|su|runuser|timeout|nice|stdbuf|cd|sleep|\$\{?PYTHON\}?"
@@ -66,15 +67,22 @@ def version_of(system: ExternalSystem) -> ProductVersion:
     return ProductVersion("; ".join(filter(None, [join_names(names), problem])))
 
 
-def propose_version_command(script: str) -> str:
+def propose_version_command(script: str, earlier_lines: Sequence[str] = ()) -> str:
     """Return a command that prints the version of the installed server which a script starts, or an empty string.
 
-    A program of the project is not tried, because it may ignore the option and start.
+    A program of the project is not tried, because it may ignore the option and start. `earlier_lines` may extend the `PATH`.
     """
     program = next(iter(_words_of_start(script)), "")
-    if "/" in program or _LAUNCHER.fullmatch(program) or not shutil.which(program):
+    settings = [line for line in earlier_lines if _PATH_SETTING.fullmatch(line)]
+    directories = [directory for line in settings for directory in line.partition("=")[2].strip('"').split(":")]
+    found = shutil.which(program, path=os.pathsep.join([*directories, os.environ.get("PATH", "")]))
+    if not found or _LAUNCHER.fullmatch(Path(program).name):
         return ""
-    command = f"{shlex.quote(program)} --version"
+    is_on_path = "/" not in program and found == shutil.which(program)
+    is_installed = Path(found).is_absolute() and not Path(found).resolve().is_relative_to(Path.cwd().resolve())
+    if not (is_on_path or is_installed):
+        return ""
+    command = f"{shlex.quote(program if is_on_path else found)} --version"
     with TemporaryDirectory(prefix="rashomon-version-") as directory:
         return command if _NUMBER.search(_version_line(command, Path(directory), {"HOME": directory})) else ""
 

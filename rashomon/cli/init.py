@@ -233,7 +233,7 @@ def _version_key(start: ReplicaSetup, client: NewClient) -> dict[str, str]:
 
     indexes = (index for replica, index in replica_lines(start.lines).items() if replica not in client.unserved)
     script = next((start.lines[index].run for index in indexes), start.keys.get("run", ""))
-    command = propose_version_command(script)
+    command = propose_version_command(script, [line.run for line in start.lines])
     return {"version": command} if command else {}
 
 

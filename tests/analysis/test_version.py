@@ -46,6 +46,19 @@ def test_a_command_is_proposed_for_an_installed_server_that_prints_its_version(t
     assert propose_version_command(script) == command
 
 
+def test_an_installed_program_is_found_by_its_path_or_by_a_line_that_extends_the_path(tmp_path, monkeypatch):
+    server = tmp_path / "bin/server"
+    server.parent.mkdir()
+    server.write_text("#!/bin/sh\necho Server 2.1")
+    server.chmod(0o755)
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    assert propose_version_command(f"{server} --port 1") == f"{server} --version"
+    assert propose_version_command("server", [f"export PATH={server.parent}:$PATH"]) == f"{server} --version"
+    monkeypatch.chdir(tmp_path)
+    assert propose_version_command("server", [f"export PATH={server.parent}:$PATH"]) == ""
+
+
 @pytest.mark.parametrize("path", sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")), ids=lambda path: path.stem)
 def test_a_built_in_system_has_a_version_command(path):
     assert load_external_system(str(path)).description.version

@@ -8,9 +8,10 @@ import pytest
 
 from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.report.explanation.path_cause import FAILED_START
 from rashomon.harness.report.fault_kinds import RESTART, planned_kinds
 from rashomon.harness.report.held_rules import MISSED_WRITES
-from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
+from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from tests.harness.explore.test_real_search import OPENING, VALID, describe, faults_of, has_strace, play, search_of  # noqa: F401
 from tests.support.staged_runs import RECOVERY
 
@@ -109,3 +110,16 @@ def test_if_all_replicas_take_writes_each_is_hit_before_a_cell_holds(tmp_path):
     added = [case for case in openings(search, always_held("n1", "n2", "n3")) if "in turn" in case.case]
     assert [planned_kinds(case) for case in added] == [["network"], ["pause"]]
     assert {recovery_cells(search)[kind].state for kind in ("network", "pause", "crash")} == {"held"}
+
+
+@pytest.mark.parametrize(("fatal_kinds", "runs"), [(["power loss"], 1), (["power loss", "crash"], 0), ([], 0)])
+def test_a_power_loss_follows_a_restart_if_only_a_power_loss_keeps_the_replicas_down(tmp_path, fatal_kinds, runs):
+    def system(case):
+        kinds = planned_kinds(case)
+        damage = Damage(guarantee=RECOVERY, anomaly="replica crashed", faults=kinds, were_all_down=True)
+        is_fatal = targets_of(case) == ["all"] and kinds[0] in fatal_kinds
+        damages = [replace(damage, cause=f"{FAILED_START}empty ID")] if is_fatal else []
+        return replace(VALID, guarantees=RunGuarantees(names=[RECOVERY], damage=damages))
+
+    cases = openings(search_of(describe(tmp_path)), system)
+    assert sum("and then lose power" in case.case for case in cases) == runs

@@ -3,6 +3,9 @@
 The opening hits the leader, and a system without failover takes no writes meanwhile. These runs hit a follower instead, or
 each replica in turn if the leader is unknown. They fill the row "replicas recover" of the consistency report. If the
 leader is unknown, they also make sure that it is hit.
+
+A further run tests the data under power loss if the replicas could not start after one. Many products do not sync an ID that
+they write at their first start, and that would hide whether they keep their writes.
 """
 
 from __future__ import annotations
@@ -11,9 +14,19 @@ from collections.abc import Iterator, Sequence
 
 from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.playbook import CATCH_UP_RUNS, FaultPattern, Faults, longest_seconds
+from rashomon.harness.explore.real.playbook import (
+    CATCH_UP_RUNS,
+    FIRST_OF_THEIR_KIND,
+    LATER_POWER_LOSS,
+    LATER_POWER_LOSS_PATTERN,
+    FaultPattern,
+    Faults,
+    longest_seconds,
+)
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import Trial
+from rashomon.harness.report.explanation.path_cause import FAILED_START
+from rashomon.harness.report.fault_kinds import POWER_LOSS
 from rashomon.harness.report.held_rules import MISSED_WRITES, REACHED_DATA, LeaderHits
 from rashomon.harness.run_result import RunGuarantees
 
@@ -30,6 +43,22 @@ def catch_up_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Tr
         name = run.name if has_leader else run.name_without_leader
         if choice := plan.with_pattern(name, _as_pattern(stages)):
             yield Trial("shape", subject, choice, run.name, is_first_pass=True, is_opening=True)
+    is_due = f"{subject} {LATER_POWER_LOSS}" not in state.runs_by_shape and _is_power_loss_blocked(state, subject)
+    if is_due and (choice := plan.with_pattern(LATER_POWER_LOSS, LATER_POWER_LOSS_PATTERN)):
+        yield Trial("shape", subject, choice, LATER_POWER_LOSS, is_first_pass=True, is_opening=True)
+
+
+def _is_power_loss_blocked(state: SearchState, subject: int) -> bool:
+    """Return whether a replica could not start after a plain power loss of all, and after no other such fault."""
+    kinds = {
+        kind
+        for run in state.runs
+        if run.subject == subject and run.guarantees and set(run.patterns) & set(FIRST_OF_THEIR_KIND)
+        for damage in run.guarantees.damage
+        if damage.were_all_down and damage.cause.startswith(FAILED_START)
+        for kind in damage.faults
+    }
+    return kinds == {POWER_LOSS}
 
 
 def _needs_follower(results: Sequence[RunGuarantees], kind: str) -> bool:

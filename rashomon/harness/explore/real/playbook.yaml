@@ -156,6 +156,14 @@ ballast_run:
     - {faults: {kill: {}}, once_for_seconds: 0.5, afterwards: [*stop-all]}
     - {faults: {restart: {}}, once_for_seconds: 0.5}
 
+# The run of `catch_up.py` for a system that cannot start after a power loss. The restart makes the files of the first start
+# count as synced, which Linux would do after about 30 seconds.
+later_power_loss:
+  all are restarted, and then lose power:
+    faults: {kill: {target: all, power: false}}
+    once_for_seconds: 0.5
+    afterwards: [{kill: {target: all, power: true, for_seconds: 0.5}}]
+
 # After the first pattern, a search tries one pattern for each other kind of fault. It prefers these, in this order.
 first_of_their_kind: [all are restarted, all lose power, the leader is paused]
 # These patterns follow in a system with several replicas. No replica misses a write while all are down.
