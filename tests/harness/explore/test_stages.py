@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rashomon.harness.engine.scenario import planned_injections
-from rashomon.harness.explore.real.outcomes import lacks_failover
+from rashomon.harness.explore.real.outcomes import measure_failovers
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.stages import single_stages
 from rashomon.harness.history.faults import find_injections
@@ -132,16 +132,17 @@ def test_without_a_failover_in_the_first_run_the_leader_is_isolated_once_for_muc
 
 
 @pytest.mark.parametrize(
-    ("targets", "writer", "is_lacking"), [(["n1"], "n1", True), (["n1"], "n2", False), (ALL, "n1", False)]
+    ("targets", "writer", "are_seen"), [(["n1"], "n1", [False]), (["n1"], "n2", [True]), (ALL, "n1", [])]
 )
-def test_only_a_write_to_another_replica_during_the_outage_is_a_failover(targets, writer, is_lacking):
+def test_only_a_write_to_another_replica_during_the_outage_is_a_failover(targets, writer, are_seen):
     run = Run()
     run.inject("partition", targets)
     run.send("write", "a", 1, replica=writer)
     run.send("write", "a", 2, replica="n3", outcome="info")
     run.heal()
     run.send("write", "a", 3, replica="n2")
-    assert lacks_failover(find_injections(run.events), pair_events(run.events).operations, ALL, []) == is_lacking
+    failovers = measure_failovers(find_injections(run.events), pair_events(run.events).operations, ALL, [])
+    assert [seconds is not None for seconds in failovers] == are_seen
 
 
 @pytest.mark.parametrize(("leaders", "is_lacking"), [(["n1"], True), (["n1", "n2"], False), ([], False)])
@@ -153,7 +154,8 @@ def test_a_write_that_was_redirected_to_the_isolated_leader_is_no_failover(leade
     fault = replace(find_injections(run.events)[0], roles={"n1": "leader"})
     statuses = [{"time": fault.began + 1, "replica": replica, "role": "leader"} for replica in leaders]
     statuses.append({"time": fault.healing_at + 1, "replica": "n3", "role": "leader"})
-    assert lacks_failover([fault], pair_events(run.events).operations, ALL, statuses) == is_lacking
+    (seconds,) = measure_failovers([fault], pair_events(run.events).operations, ALL, statuses)
+    assert (seconds is None) == is_lacking
 
 
 @pytest.mark.parametrize(("failover_seconds", "first_second"), [(9.0, 15), (40.0, 4)])
@@ -184,7 +186,7 @@ def test_a_slow_failover_is_learned_from_the_long_isolation(tmp_path):
 
 
 def test_if_the_leader_is_unknown_the_slowest_failover_of_the_opening_counts(tmp_path):
-    seconds_by_pattern = {"the leader is paused": 5.0, "all are restarted": 20.0}
+    seconds_by_pattern = {"the leader is paused": 5.0}
     search = search_of(describe(tmp_path, "read write", leader=""))
     first_pass(search, lambda trial: replace(VALID, failover_seconds=seconds_by_pattern.get(trial.words, 0.1)))
     assert search.plans[0].learned.failover_seconds == 5

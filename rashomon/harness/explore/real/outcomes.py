@@ -113,41 +113,45 @@ def _with_measurements(
     first_fault = min((injection.begun_at for injection in result.injections), default=0)
     statuses_file = result.directory / "statuses.jsonl"
     statuses = SavedHistory(statuses_file) if statuses_file.exists() else ()
-    has_no_failover = lacks_failover(result.injections, writes, case.initial_members, statuses)
+    failovers = measure_failovers(result.injections, writes, case.initial_members, statuses)
+    longest_failover = max((seconds for seconds in failovers if seconds is not None), default=None)
     return replace(
         outcome,
         is_overloaded=outcome.is_overloaded or is_overwhelmed(writes, first_fault, case.clients.timeout_seconds),
-        failover_seconds=None if has_no_failover else result.failover_seconds,
-        lacks_failover=has_no_failover,
+        failover_seconds=longest_failover,
+        lacks_failover=bool(failovers) and longest_failover is None,
         cluster_seconds=round(max(0.0, (result.seconds.total or 0.0) - (result.seconds.work or 0.0)), 1),
         setup_seconds=result.seconds.setup or 0.0,
         coverage=outcome.coverage and measure_coverage(case, result.injections, writes),
     )
 
 
-def lacks_failover(
+def measure_failovers(
     injections: Sequence[RecordedInjection],
     writes: Sequence[HistoryOperation],
     members: Sequence[str],
     statuses: Iterable[Event],
-) -> bool:
-    """Return whether some of the members had an outage, and no other member took over the writes during any of these.
+) -> list[float | None]:
+    """Return the seconds until another member took over the writes, for each outage of some members. None if none did.
 
     `RunResult.failover_seconds` does not show that: it also ends with a write to the old leader, or after the healing.
     """
-    outages = [
-        fault
+    return [
+        None if _have_targets_kept_roles(fault, statuses) else _seconds_until_takeover(fault, writes)
         for fault in injections
         if fault.had_effect and recorded_fault_traits(fault.fault).outage_phrase
         if set() < set(fault.targets) < set(members)
     ]
-    return bool(outages) and not any(
-        write.type == "ok" and write.replica not in fault.targets
-        for fault in outages
-        if not _have_targets_kept_roles(fault, statuses)
+
+
+def _seconds_until_takeover(fault: RecordedInjection, writes: Sequence[HistoryOperation]) -> float | None:
+    times = [
+        write.return_ns
         for write in writes
-        if fault.began < write.call_ns and (write.return_ns or 0) < (fault.healing_at or math.inf)
-    )
+        if write.type == "ok" and write.replica not in fault.targets and write.return_ns is not None
+        if fault.began < write.call_ns and write.return_ns < (fault.healing_at or math.inf)
+    ]
+    return round((min(times) - fault.began) / 1e9, 3) if times else None
 
 
 def _have_targets_kept_roles(fault: RecordedInjection, statuses: Iterable[Event]) -> bool:

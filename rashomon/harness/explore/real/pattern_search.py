@@ -198,12 +198,11 @@ class PatternSearch:
         if outcome.cluster_seconds is not None:
             learned.cluster_seconds = min(outcome.cluster_seconds, learned.cluster_seconds or math.inf)
         is_first_pattern = trial.words == plan.pattern_names[0]
-        stops_all = any(options.get("target") == "all" for _, options in trial.choice.named_faults)
         if learned.failover_seconds is None:
             if is_first_pattern or (trial.is_opening and not learned.lacks_failover):
                 learned.failover_seconds = outcome.failover_seconds
                 learned.needs_settling = learned.lacks_failover and fits_first_run(outcome.failover_seconds)
-        elif trial.is_opening and "leader" in plan.missing_roles and not stops_all:  # earlier runs may have spared it
+        elif trial.is_opening and "leader" in plan.missing_roles:  # earlier runs may have spared it
             learned.failover_seconds = max(learned.failover_seconds, outcome.failover_seconds or 0.0)
         if is_first_pattern and learned.failover_seconds is None:
             learned.lacks_failover = outcome.lacks_failover
