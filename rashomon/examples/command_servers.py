@@ -17,6 +17,7 @@ _ADDRESS = re.compile(
     r"(\w+://(?:[^\s/@]+@)?)?(?:(\[[\d:]+\]|[\w.-]*):(\d{2,5})|[<$]\{?(?i:[\w:-]*(?:addr|endpoint|server|host)[\w:-]*)[>}]?)([/?]\S*)?"
 )
 """Matches a server with its port, or a placeholder for one."""
+_HOST_NAME = re.compile(r"[A-Za-z\d][\w.-]*")
 _NAMED_VALUE = re.compile(r"((?:--?)?[A-Za-z][\w-]*=)?(.*)", re.DOTALL)
 _PORT = re.compile(r"[1-9]\d{3,4}")
 
@@ -67,8 +68,9 @@ def _is_host(word: str, option: str, following: Sequence[str], is_own_host: Call
         return True
     precedes_port = not option and any(map(_PORT.fullmatch, following)) and not may_be_operation(word)
     is_address = word.count(".") == 3 and word.replace(".", "").isdecimal()
-    may_be_host = is_own_host(word) or is_address or (option in ("h", "host") and "." in word and " " not in word)
-    return (option == "h" or option.endswith("host") or precedes_port) and may_be_host and word[0].isalnum()
+    may_be_host = is_own_host(word) or is_address or (option in ("h", "host") and "." in word)
+    is_in_place = option == "h" or option.endswith("host") or precedes_port
+    return is_in_place and may_be_host and bool(_HOST_NAME.fullmatch(word))
 
 
 def join_arguments(words: Sequence[str]) -> str:

@@ -73,7 +73,7 @@ class CurlCommand:
         self._given = dict(self._options)
         known = (_HONORED_WITH_ARGUMENT, _WITHOUT_EFFECT)
         ignored = [name for name in self._given if not any(pattern.fullmatch(name) for pattern in known)]
-        self.remarks = [f"{shorten(name, 40)} is ignored" for name in ignored]
+        self.remarks = [f"{shorten(name, 40)} is ignored, unless you add `--command curl`" for name in ignored]
 
     def example(self, is_own_host: Callable[[str], bool], payload: str) -> Example | None:
         """Return the request, or None if the words are prose. `payload` stands in for a missing file. Raises `LeftOut`."""

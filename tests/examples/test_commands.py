@@ -61,6 +61,8 @@ def likeliest(text, program="kv"):
         ("kv -h 127.0.0.1 -p 6380 set a 8080", "kv -h {host} -p {port} set {key} {value}"),
         ("kv --config conf/client.toml put a 1", "kv --config conf/client.toml put {key} {value}"),
         ("kv -h db.example.com -p 6380 put a 1", "kv -h {host} -p {port} put {key} {value}"),
+        ("kv -H 'x-hash: NONE' -p 6380 put a 1", "kv -H 'x-hash: NONE' -p {port} put {key} {value}"),
+        ("kv -H Accept:text/plain -p 6380 put a 1", "kv -H Accept:text/plain -p {port} put {key} {value}"),
         ("kv 192.0.2.1 6380 put a 1", "kv {host} {port} put {key} {value}"),
         ("kv peers.json put a 1", "kv peers.json put {key} {value}"),
         ("kv put user:1001 Alice", "kv put user:{key} {value}"),

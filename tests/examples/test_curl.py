@@ -245,7 +245,7 @@ def test_an_option_that_is_not_honored_is_named():
     assert [(example.path, example.headers) for example in found.usable] == [("/kv/a", {})]
     assert found.remarks + found.left_out == snapshot(
         [
-            "line 1: --limit-rate is ignored",
+            "line 1: --limit-rate is ignored, unless you add `--command curl`",
             "line 1: absent does not exist, and other text takes its place",
             "line 1: the header Authorization is left out, because $UNSET_PASSWORD has no value",
             "line 2: HEAD /kv/a is neither a write nor a read",

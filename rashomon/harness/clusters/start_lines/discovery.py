@@ -66,6 +66,7 @@ _LEFTOVER_SECONDS = 20.0
 _PAUSE = "sleep 3"
 """The step before the first join. A person would not type the next line before the first replica has elected itself."""
 _PORT = re.compile(r"(?<!\d)\d{4,5}(?!\d)")
+_FILES_OF_ONE_REPLICA = "; a step can read the files of only one replica, so if it needs the IDs or keys of several, create them before the first"
 _REDIRECTION = re.compile(r"""(?<![<>])>>?\s*(?!&)[^\s;&|'"]+""")
 _CD = re.compile(r"(?:^|[;&\n])\s*(?:cd|pushd)\s")
 _NUMBERED_MEMORY = re.compile(r"/dev/shm/.*\d{6}.*")
@@ -249,12 +250,11 @@ class _Trial:
                 self.lines[-1] = StartLine(run=command)
                 self._discard(replica)
                 continue
-            if (
-                not self._pasted_by_replica
-                or self._hint(replica, code)
-                or (has_tried_files and waited_seconds > _LINE_SECONDS)
-            ):
+            if not self._pasted_by_replica or self._hint(replica, code):
                 raise self._error_after_exit(replica, pasted)
+            if has_tried_files and waited_seconds > _LINE_SECONDS:
+                may_combine_files = "$(" in pasted.command and len(self._pasted_by_replica) > 1
+                raise self._error_after_exit(replica, pasted, _FILES_OF_ONE_REPLICA if may_combine_files else "")
             if waited_seconds > _REPEAT_SECONDS and not has_tried_files:
                 if self._keep_as_step_of_replica(replica, pasted):
                     return
@@ -496,10 +496,10 @@ class _Trial:
             advice = f"Its port {min(random_ports)} changes at every start, so give it a fixed one"
         self._fail(replica, pasted, f"{problem}. {advice}. If it is no replica, remove it")
 
-    def _error_after_exit(self, replica: str, pasted: PastedLine) -> ClusterError:
+    def _error_after_exit(self, replica: str, pasted: PastedLine, advice: str = "") -> ClusterError:
         child = self._children.get(replica)
         assert child is not None
-        hint = self._hint(replica, child.returncode)
+        hint = self._hint(replica, child.returncode) or advice
         output = self._output(replica)
         if not (output or hint) and (redirection := _REDIRECTION.search(pasted.command)):
             hint = f"; remove `{redirection[0]}` to see why"

@@ -30,7 +30,9 @@ class ObservedResponse(NamedTuple):
         if not is_of_command(self.status):
             text = " ".join(redact(as_text(self.body)).split())
             return f"{self.status} {shorten(text, 100)}".strip()
-        lines = redact("\n".join(as_text(self.body.get(name, "")) for name in ("stdout", "stderr"))).splitlines()
+        # The last lines are quoted. After a success, stderr has only warnings or a progress meter.
+        streams = ("stderr", "stdout") if self.status == "exit 0" else ("stdout", "stderr")
+        lines = redact("\n".join(as_text(self.body.get(name, "")) for name in streams)).splitlines()
         text = " / ".join(shorten(line, 80) for line in telling_lines([*filter(None, lines)]))
         return f"{self.status}: {text or 'no output'}"
 
