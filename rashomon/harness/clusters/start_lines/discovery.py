@@ -66,7 +66,9 @@ _LEFTOVER_SECONDS = 20.0
 _PAUSE = "sleep 3"
 """The step before the first join. A person would not type the next line before the first replica has elected itself."""
 _PORT = re.compile(r"(?<!\d)\d{4,5}(?!\d)")
-_FILES_OF_ONE_REPLICA = "; a step can read the files of only one replica, so if it needs the IDs or keys of several, create them before the first"
+_FILES_OF_ONE_REPLICA = (
+    "; a step sees the files of only one replica, so create shared IDs or keys in a step before them"
+)
 _REDIRECTION = re.compile(r"""(?<![<>])>>?\s*(?!&)[^\s;&|'"]+""")
 _CD = re.compile(r"(?:^|[;&\n])\s*(?:cd|pushd)\s")
 _NUMBERED_MEMORY = re.compile(r"/dev/shm/.*\d{6}.*")
