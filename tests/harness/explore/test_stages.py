@@ -104,6 +104,18 @@ def test_a_finding_is_tried_on_a_fresh_cluster_with_each_suspected_stage(tmp_pat
     assert finding.best.choice.faults == (trial.choice if needs_earlier_stages else stages[2]).faults
 
 
+def test_a_finding_of_the_first_stage_is_tried_alone_only_after_the_opening(tmp_path):
+    search = search_of(describe(tmp_path))
+    trial = until_shared(search, 2)
+    lost = violation(damage("lost write", "crash"), faults_took_effect=True, injections=100)
+    search.record(trial, replace(lost, suspected_injections={0: [1]}))
+    phases = []
+    while (following := search.next_trial()).purpose != "isolation":
+        phases.append(following.phase)
+        search.record(following, SLOW)
+    assert set(phases) == {"opening"}
+
+
 def durations(search):
     trials = search.patterns.first_pass()
     return {trial.words: [options["for_seconds"] for _, options in trial.choice.named_faults] for trial in trials}

@@ -232,4 +232,10 @@ class Scheduler:
 
     def targeted_trials(self) -> Iterator[Trial]:
         """Yield the remaining runs of flows and steps, and those that isolate the step of a finding."""
-        return chain(self.races.trials(), self.repeats.step_isolations(), self.steps.trials())
+        isolations = (trial for trial in self.repeats.step_isolations() if not self._can_wait(trial))
+        return chain(self.races.trials(), isolations, self.steps.trials())
+
+    def _can_wait(self, isolation: Trial) -> bool:
+        """Return whether the opening may go first, because only the first stage is suspected. It had a fresh cluster."""
+        suspected = self.state.findings[isolation.number].reduction.suspected_stages
+        return suspected == [0] and bool(self.patterns.openings())
