@@ -62,7 +62,8 @@ class SystemAnalysis:
         if any(cell.faults == POWER_LOSS and cell.state != "not tested" for cell in cells):
             yield (
                 "A power loss was simulated by discarding what the replica had written and not synced. Creating, renaming "
-                "and removing a file counted as durable at once, so a missing sync of a directory cannot be detected."
+                "and removing a file counted as durable at once, so a missing sync of a directory cannot be detected. "
+                "Only an append was ever left partly written, never an overwrite or a write to preallocated space."
             )
         if any(cell.state == "measured" for cell in cells):
             yield "The description allows some anomalies, such as stale reads, so their cells only say how bad they were."
@@ -89,6 +90,17 @@ class Analysis:
     @property
     def matrix(self) -> Matrix:
         return Matrix([system.table for system in self.systems if system.table])
+
+    @property
+    def limits(self) -> list[str]:
+        """The sentences about the limits of the method that apply to this search."""
+        limits = list(dict.fromkeys(limit for system in self.systems for limit in system.limits))
+        if self.state.earlier_findings:
+            limits.append(
+                "The repeats of an earlier finding only recreate its situation. They also pass if a change has merely made "
+                "the bug rarer, or made it need more data. If a fix has made that situation impossible, they cannot confirm it."
+            )
+        return limits
 
     def system_of(self, finding: AnalyzedFinding) -> SystemAnalysis:
         return next(system for system in self.systems if any(own is finding for own in system.findings))

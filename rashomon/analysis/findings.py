@@ -9,15 +9,16 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.analysis.saved_runs import find_run
-from rashomon.analysis.stack_trace import stack_trace
+from rashomon.analysis.stack_trace import continues_after_error, stack_trace
 from rashomon.harness.checkers import guarantees
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.sightings import rank_of
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.functions import READS
-from rashomon.harness.report.explanation.path_cause import NOT_RECEIVED
+from rashomon.harness.report.explanation.path_cause import FAILED_START, NOT_RECEIVED
 from rashomon.harness.report.fault_kinds import CRASH, PAUSE, POWER_LOSS, kind_of_injection
 from rashomon.harness.report.headline import headline_of_finding, lost_counts_by_key, read_causes
 from rashomon.harness.report.log_lines import read_log_lines
@@ -79,7 +80,9 @@ class AnalyzedFinding:
     """The name of the faults of its run, such as `the leader is isolated`."""
     steps: Sequence[str] = ()
     error: str = ""
-    """The line with which a replica crashed."""
+    """The last error in the log of a crashed replica."""
+    is_error_doubtful: bool = False
+    """Whether ordinary output follows that error."""
     trace: str = ""
     proof: RunExcerpt | None = None
     design: str = ""
@@ -112,10 +115,22 @@ class AnalyzedFinding:
         if saved.is_final:
             return "The run that found it has repeated it."
         occurrence = f"It occurred in {counted(saved.runs, 'run')} of the search"
+        doubt = " No run has shown yet that it needs a fault." if _may_need_no_fault(saved) else ""
         if not saved.best.tried:
-            return f"{occurrence}. The search has not tried to reproduce it yet."
+            return f"{occurrence}. The search has not tried to reproduce it yet.{doubt}"
         reduced = f" The run was reduced: {', '.join(saved.changes)}." if saved.changes else ""
-        return f"{occurrence}, and was {saved.reproduction}.{reduced}"
+        return f"{occurrence}, and was {saved.reproduction}.{reduced}{doubt}"
+
+
+def _may_need_no_fault(saved: RealFinding) -> bool:
+    """Return whether faults preceded a finding in all its runs, and no run with fewer faults has lacked it."""
+    choice = saved.best.choice
+    if saved.isolation or saved.confirmed_crashes or saved.cause.startswith(FAILED_START):
+        return False
+    if not (saved.sightings and all(damage.faults for damage in saved.sightings)):
+        return False
+    removals = {change for change, smaller in smaller_versions(choice) if len(smaller.faults) < len(choice.faults)}
+    return removals.isdisjoint(saved.reduction.rejected)
 
 
 def analyze_findings(state: SearchState, directory: Path, max_proofs: int) -> list[AnalyzedFinding]:
@@ -208,6 +223,7 @@ def _show_crash(finding: AnalyzedFinding, view: FindingView, run: RunDirectory, 
     finding.headline = view.cause or f"{replica} crashed"
     finding.error = shorten(error.removeprefix("Caused by: "), _MAX_ERROR_LENGTH)
     finding.trace = stack_trace(run.logs.get(replica, ""), error)
+    finding.is_error_doubtful = continues_after_error(finding.trace, error)
     if not finding.trace:
         return view
     exit_status = view.sentence.partition("; last output: ")[0].splitlines()[-1]

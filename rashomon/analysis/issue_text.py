@@ -35,7 +35,7 @@ def issue_text(analysis: Analysis, summary: JobSummary, commands: dict[int, str]
         lead=[hide(str(paragraph)) for paragraph in opening_paragraphs(analysis)],
         rows=[SummaryRow(list(map(hide, row.cells)), row.as_expected) for row in summary.rows],
         consistency=[_hide_in_table(table, analysis) for table in summary.consistency],
-        notes=list(map(hide, summary.notes)),
+        notes=list(map(hide, [*summary.notes, *(f"Limit of the method: {limit}" for limit in analysis.limits)])),
         sections=[
             section._replace(
                 title=hide(section.title),
@@ -50,10 +50,12 @@ def issue_text(analysis: Analysis, summary: JobSummary, commands: dict[int, str]
 def _hide_in_table(table: ConsistencyTable, analysis: Analysis) -> ConsistencyTable:
     hide = analysis.secrets.hide
     rows = (
-        GuaranteeRow(row.guarantee, tuple(replace(cell, reason=hide(cell.reason)) for cell in row.cells))
+        GuaranteeRow(
+            row.guarantee, tuple(replace(cell, reason=hide(cell.reason), thin=hide(cell.thin)) for cell in row.cells)
+        )
         for row in table.rows
     )
-    return ConsistencyTable(hide(table.system), tuple(rows))
+    return ConsistencyTable(hide(table.system), tuple(rows), tuple(map(hide, table.never_met)))
 
 
 def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterator[SectionPart]:

@@ -27,7 +27,8 @@ _PATH = re.compile(r"[\w.~/-]+")
 _HERE = re.compile(r"\$\{?(HERE|PWD)\}?/")
 _COMMENT = re.compile(r"(?:^|\s)(?:#|//|;).*|<!--[\s\S]*?-->|(?:^|\s)/\*[\s\S]*?\*/", re.MULTILINE)
 _HINT = re.compile(
-    r"pass|pw|secret|token|cred|auth|cookie|crypt|salt|key|user|admin|login|account|acl|sasl|jaas|private|licen[cs]e|\w:\S+@",
+    r"pass|pw|secret|token|cred|auth|cookie|crypt|salt|key|user|admin|login|account|acl|sasl|jaas|private|licen[cs]e|\w:\S+@"
+    r"|phrase|hmac|signature|community|hook",
     re.IGNORECASE,
 )
 _WORD = re.compile(r"""[^\s"'=:,;{}\[\]()<>]+""")

@@ -18,11 +18,11 @@ HIDDEN = "***"
 _MIN_LENGTH = 3
 """A shorter secret is hidden only in its place."""
 _SECRET_NAME = re.compile(
-    r"passw|passphrase|passcode|pass(?![a-z])|(?<![a-z])pw(?![a-z])|pwd|secret|token|credential|auth(?!or$)|cookie|encrypt"
-    r"|salt|(?<![a-z])pin$|\w[_.-]key$|(?:api|access|master|private|shared|admin|license)key",
+    r"passw|phrase|passcode|pass(?![a-z])|(?<![a-z])pw(?![a-z])|pwd|secret|token|credential|auth(?!or$)|cookie|encrypt"
+    r"|hmac|signature|(?<![a-z])sig$|community|salt|(?<![a-z])pin$|\w[_.-]key$|(?:api|access|master|private|shared|admin|license)key",
     re.IGNORECASE,
 )
-_NAME_OF_PATH = re.compile(r"(file|path|dir)$|^(OLD)?PWD$", re.IGNORECASE)
+_NAME_OF_PATH = re.compile(r"(?i:file|path|dir)$|^(OLD)?PWD$")
 _VALUE = r"""(?=["']?(?:(?i:Bearer|Basic|Token|ApiKey) +)?(?P<value>(?<=")[^"\n]*|(?<=')[^'\n]*|[^\s"']\S*))"""
 _NAMED_VALUES = (
     re.compile(rf"""(?<![\w.])(?P<name>[A-Za-z_][\w.-]{{0,80}})\\?["']?[ \t]*(?::-|=>|[=:])[ \t]*\\?{_VALUE}"""),
@@ -32,6 +32,7 @@ _UNNAMED_VALUES = (
     PASSWORD_IN_URL,
     re.compile(r"(?<![\w:/])\w+:([^\s:@/]+)@(?:tcp|unix)\("),
     re.compile(r"""(?<!\S)(?:-u|--user)[ =]?["']?[\w.@-]+:([^\s"']+)"""),
+    re.compile(r"""https://(?:hooks\.[\w.-]+|[\w./-]*webhook[\w.-]*)/([^\s"']+)"""),
     re.compile(r"\bBearer +([\w.~+/=-]+)"),
     re.compile(r"(?i)<[\w-]*(?:passw|secret|token)[\w-]*>([^<]+)</"),
     re.compile(r"-----BEGIN [A-Z ]+-----(.+?)(?:-----END|\Z)", re.DOTALL),
@@ -65,6 +66,8 @@ _OPERAND = re.compile(
 _CALL = re.compile(r"(?i)(?:auth|passw|login)\w*\(([^()]*)\)")
 _SHORT_FLAG = re.compile(rf"(?<!\S)-[aPpw][ \t]+(?!-){_VALUE}")
 _ATTACHED_PASSWORD = re.compile(r"""\b(?:mysql|mariadb).*? -p["']?([^\s"']+)""")
+_LITERAL_KEY = re.compile(r"""(?:[?&]key=|(?<!\S)--key[ =]|\bKEY=)["']?([\w+=-]{6,})(?![^\s&"'])""")
+"""Matches a key that is no placeholder and no file. In a log, such a key is usually one of the workload."""
 _FILE_COMMAND = re.compile(r"\b(mkdir|cp|rsync|tee|ls|set|grep|mktemp|test|read)\b|\[ ")
 _ECHOED = re.compile(
     rf"\b(?:echo|printf)(?: -n| '%s')? +{_VALUE}(?=[^\n]*[|>][^\n]*(?i:pass|pw|secret|token|key|cookie))"
@@ -196,7 +199,7 @@ def _places_in_script(script: str) -> Iterator[_Span]:
         yield from (
             word.span(word.lastindex) for word in _WORD.finditer(text, *call.span(1)) if word.lastindex in (1, 2)
         )
-    yield from (match.span(1) for match in _ATTACHED_PASSWORD.finditer(text))
+    yield from (match.span(1) for pattern in (_ATTACHED_PASSWORD, _LITERAL_KEY) for match in pattern.finditer(text))
     yield from (match.span("value") for match in _ECHOED.finditer(text))
 
 

@@ -75,7 +75,9 @@ def circumstances(kinds: Sequence[str]) -> str:
 def _describe_finding(finding: AnalyzedFinding, system: str) -> str:
     """Return the text that follows the label of a finding."""
     where = " ".join(filter(None, [system and f"in {system}", circumstances(finding.kinds)]))
-    error = "The error was `{}`.".format(finding.error.replace("`", "'")) if finding.error else ""
+    error = "The last error in its log was `{}`".format(finding.error.replace("`", "'")) if finding.error else ""
+    if error:
+        error += ", but other output followed, so that may not be the cause." if finding.is_error_doubtful else "."
     sentences = [f"{where and ', '}{where}.", f"{finding.headline}.", *finding.crash_points, error, finding.damage]
     return " ".join(filter(None, sentences))
 

@@ -236,7 +236,7 @@ class Restart(ProcessFault):
         remarks = "".join(
             f"; {step['replica']} ended with exit code {step['exit_code']}"
             for step in undisturbed
-            if not step["was_killed"] and step["exit_code"] not in _clean_exit_codes(step["signal"])
+            if not step["was_killed"] and step["exit_code"] not in clean_exit_codes(step["signal"])
         )
         if killed := sorted(step["replica"] for step in undisturbed if step["was_killed"]):
             seconds = min(step["stop_seconds"] for step in undisturbed if step["was_killed"])
@@ -345,7 +345,7 @@ def _signal_name(signal: str) -> str:
     return Signals(number).name if number < Signals["SIGRTMIN"] else f"SIGRTMIN+{number - Signals['SIGRTMIN']}"
 
 
-def _clean_exit_codes(signal: str) -> tuple[int, ...]:
+def clean_exit_codes(signal: str) -> tuple[int, ...]:
     return 0, -signal_number(signal), 128 + signal_number(signal)
 
 

@@ -12,7 +12,7 @@ from rashomon.analysis import page as page_module
 from rashomon.analysis.issue_text import issue_text
 from rashomon.analysis.page import analysis_page
 from rashomon.analysis.sentences import opening_paragraphs
-from rashomon.analysis.stack_trace import stack_trace
+from rashomon.analysis.stack_trace import continues_after_error, stack_trace
 from rashomon.cli.output.analysis_files import write_analysis
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.report.job_summary import JobSummary
@@ -37,7 +37,9 @@ def test_the_page_names_the_product_its_findings_and_its_set_up(staged):
     staged.add_crash()
     text = text_of(analysis_page(staged.analyze()))
     assert "Rashomon tested store (Store 1.2.3)" in text
-    assert text.index("Finding 2, under crashes. n1 crashed. The error was ValueError") < text.index("Finding 1, under")
+    assert text.index("Finding 2, under crashes. n1 crashed. The last error in its log was ValueError") < text.index(
+        "Finding 1, under"
+    )
     assert 'File "store.py", line 9, in load' in text
     assert "--admin-password ***" in text and "PUT /{key}" in text
     assert "fsync never" in text and "Ann" not in text
@@ -107,6 +109,7 @@ def test_the_markdown_has_what_an_issue_needs(staged):
         "Observed",
         "Recurrence",
     ]
+    assert "Limit of the method: The replicas of each run shared one machine" in markdown
     assert "&#" not in markdown and not [secret for secret in SECRETS if secret in markdown]
     rendered = MarkdownIt("commonmark").render(markdown)
     assert "<img" not in rendered and MARKUP in html.unescape(rendered)
@@ -135,3 +138,19 @@ def test_serve_shows_the_stored_page_while_it_is_current(staged):
 def test_a_trace_that_follows_its_error_begins_with_the_outer_exception():
     trace = "RuntimeException: cannot run\n\tat A.run(A.java:1)\nCaused by: EOFException\n\tat B.read(B.java:2)"
     assert stack_trace(f"INFO starting\n{trace}", "Caused by: EOFException") == trace
+
+
+@pytest.mark.parametrize(
+    ("following", "continues"),
+    [("\nlistening on port 1", True), ("", False), ("\n\tat A.run(A.java:1)", False), ("\nExiting with code 1", False)],
+)
+def test_an_error_is_in_doubt_if_ordinary_output_follows_it(following, continues):
+    assert continues_after_error(f"ImportError: no metrics{following}", "ImportError: no metrics") == continues
+
+
+def test_a_fault_is_in_doubt_until_a_run_without_it_has_lacked_the_finding(staged):
+    staged.add_stale_read()
+    (finding,) = staged.analyze().findings
+    assert finding.recurrence.endswith("No run has shown yet that it needs a fault.")
+    finding.saved.reduction.rejected.append("without kill")
+    assert "needs a fault" not in finding.recurrence

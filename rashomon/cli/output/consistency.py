@@ -44,7 +44,9 @@ def print_consistency(out: Console, tables: Sequence[ConsistencyTable], names_sy
 
 
 def _cell_text(cell: Cell) -> Text:
-    return Text("held (thin)", "yellow") if cell.thin else Text(visible(cell.text), _STYLE_BY_STATE.get(cell.state, ""))
+    return (
+        Text(cell.marked_text, "yellow") if cell.thin else Text(visible(cell.text), _STYLE_BY_STATE.get(cell.state, ""))
+    )
 
 
 def _heading(text: str) -> Text:

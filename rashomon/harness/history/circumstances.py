@@ -15,10 +15,13 @@ from rashomon.harness.text import counted, list_first
 DEQUEUE: Final = "dequeue"
 ENQUEUE: Final = "enqueue"
 CLEAN_EXIT: Final = "clean exit"
+EARLIER_RESTART: Final = "replica that had restarted before"
 PARTIAL_FILE: Final = "partly written file"
 EVENT_BY_FILE_STATE: Final = {"zeros": "tail of zeros in a file", "torn": "torn append", "hole": "hole in a file"}
 MIB: Final = 2**20
 _MAX_FILES = 8
+_FEW_WRITES = 100
+"""A fix often slows a store down, so a repeat may have fewer writes than its finding, unless it has fewer than this."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,7 +41,15 @@ class FaultCircumstances:
     written_bytes: int | None = None
     """The size of all written values, for the fault that met the most. None for simulated replicas."""
     events: list[str] = field(default_factory=list)
-    """The kinds of change before the fault, a `clean exit` of a replica, and the states in which files were left."""
+    """The kinds of change before the fault, an earlier restart, a `clean exit`, and the states in which files were left."""
+    fault_names: list[str] = field(default_factory=list)
+    """The names of the faults, such as `disk-slow`."""
+    idle_seconds: float = 0.0
+    """The time from the last write to the fault, for the fault that came soonest after a write."""
+    failed_exits: int = 0
+    """The number of replicas whose shutdown ended with an error."""
+    spared_replica: bool = False
+    """Whether each restart left some replica running."""
     data_files: list[str] = field(default_factory=list)
     """The files with the store's data that a power loss has reached."""
     renamed_files: list[str] = field(default_factory=list)
@@ -59,6 +70,10 @@ class FaultCircumstances:
             missed_writes=add(part.missed_writes for part in parts),
             written_bytes=max((part.written_bytes for part in parts if part.written_bytes is not None), default=None),
             events=sorted({event for part in parts for event in part.events}),
+            fault_names=sorted({name for part in parts for name in part.fault_names}),
+            idle_seconds=min((part.idle_seconds for part in parts), default=0.0),
+            failed_exits=sum(part.failed_exits for part in parts),
+            spared_replica=bool(parts) and all(part.spared_replica for part in parts),
             data_files=sorted({file for part in parts for file in part.data_files})[:_MAX_FILES],
             renamed_files=sorted({file for part in parts for file in part.renamed_files})[:_MAX_FILES],
         )
@@ -67,7 +82,8 @@ class FaultCircumstances:
     def common(cls, parts: Sequence[FaultCircumstances]) -> FaultCircumstances:
         """Return the events and the amount of data that each of several runs has had."""
         events = [event for event in parts[0].events if all(event in part.events for part in parts)]
-        return cls(events=events, written_bytes=min(part.written_bytes or 0 for part in parts))
+        written_bytes = min(part.written_bytes or 0 for part in parts)
+        return cls(events=events, writes=min(part.writes for part in parts), written_bytes=written_bytes)
 
     def lacks(self, needed: FaultCircumstances) -> list[str]:
         """Return phrases such as `no torn append` for the events and the amount of data that these faults have not met."""
@@ -76,6 +92,8 @@ class FaultCircumstances:
         written_bytes = self.written_bytes or 0
         if needed_bytes >= MIB and 2 * written_bytes < needed_bytes:
             phrases.append(f"only {format_size(written_bytes)} of data instead of {format_size(needed_bytes)}")
+        elif self.writes < _FEW_WRITES <= 2 * needed.writes and 2 * self.writes < needed.writes:
+            phrases.append(f"fewer than half of {counted(needed.writes, 'write')}")
         return phrases
 
     @property

@@ -5,12 +5,22 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from rashomon.harness.checkers.guarantees import DELETES_KEPT, REPLICAS_RECOVER, WRITES_KEPT
-from rashomon.harness.history.circumstances import EVENT_BY_FILE_STATE, MIB, FaultCircumstances, format_size
-from rashomon.harness.report.fault_kinds import CRASH, NO_FAULT, PAUSE, POWER_LOSS, RESTART
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.circumstances import (
+    CLEAN_EXIT,
+    EARLIER_RESTART,
+    EVENT_BY_FILE_STATE,
+    MIB,
+    FaultCircumstances,
+    format_size,
+)
+from rashomon.harness.report.fault_kinds import CRASH, DISK, NO_FAULT, PAUSE, POWER_LOSS, RESTART
 from rashomon.harness.text import counted, join_names, list_first
 
 _MIN_WRITES = 10
 _MIN_DELETES = 3
+_MAX_IDLE_SECONDS = 0.5
+"""After a longer time without writes, a store that saves them only periodically may have nothing left to lose."""
 _LITTLE_DATA_BYTES = 4 * MIB
 _PLURAL_BY_KIND = {PAUSE: "pauses", CRASH: "crashes", POWER_LOSS: "power losses", RESTART: "restarts"}
 _RESTARTING_KINDS = (CRASH, POWER_LOSS, RESTART)
@@ -40,12 +50,12 @@ def describe_evidence(guarantee: str, kind: str, met: FaultCircumstances, runs: 
         return changes + in_runs
     if guarantee == REPLICAS_RECOVER:
         changes = f"{counted(met.missed_writes, 'write') if met.missed_writes else 'no write'} to catch up on"
-    parts = [_count_faults(kind, met) + in_runs, changes]
+    names = f" ({', '.join(met.fault_names)})" if met.fault_names and kind not in _PLURAL_BY_KIND else ""
+    parts = [_count_faults(kind, met) + names + in_runs, changes]
     if guarantee == WRITES_KEPT and kind in _RESTARTING_KINDS:
         parts += [f"up to {format_size(met.written_bytes)} written"] if met.written_bytes else []
         parts += [f"data in {list_first(met.data_files, 1)}"] if met.data_files else []
-        parts += _blind_spots(guarantee, kind, met)
-    return ", ".join(parts)
+    return ", ".join([*parts, *_blind_spots(guarantee, kind, met)])
 
 
 def _has_few_changes(guarantee: str, met: FaultCircumstances) -> bool:
@@ -54,10 +64,31 @@ def _has_few_changes(guarantee: str, met: FaultCircumstances) -> bool:
     return (met.lasting_writes if guarantee == WRITES_KEPT else met.writes) < _MIN_WRITES
 
 
-def _blind_spots(guarantee: str, kind: str, met: FaultCircumstances) -> list[str]:
-    if guarantee != WRITES_KEPT or kind not in _RESTARTING_KINDS:
-        return []
-    return [*(["no dequeue"] if met.lacks_dequeue else []), *([met.describe_renames()] if met.renamed_files else [])]
+def misses_dequeue(guarantee: str, kind: str, met: FaultCircumstances) -> bool:
+    return guarantee == WRITES_KEPT and kind in _RESTARTING_KINDS and met.lacks_dequeue
+
+
+def _blind_spots(guarantee: str, kind: str, met: FaultCircumstances) -> Iterator[str]:
+    """Yield what the faults would have had to meet to provoke a common way of losing data."""
+    if guarantee not in (WRITES_KEPT, DELETES_KEPT):
+        return
+    if misses_dequeue(guarantee, kind, met):
+        yield "no dequeue"
+    if met.renamed_files:
+        yield met.describe_renames()
+    if kind in (CRASH, POWER_LOSS) and met.idle_seconds > _MAX_IDLE_SECONDS:
+        yield f"no write in the {met.idle_seconds:g} s before"
+    if kind == RESTART and met.failed_exits and CLEAN_EXIT not in met.events:
+        yield "no shutdown without an error"
+    if met.spared_replica:
+        yield "never all replicas at once"
+    if kind == DISK and met.fault_names and all(map(_only_slows_disk, met.fault_names)):
+        yield "no disk error"
+
+
+def _only_slows_disk(fault: str) -> bool:
+    traits = recorded_fault_traits(fault)
+    return traits.intercepts_disk_calls and traits.category == DISK
 
 
 def why_thin(guarantee: str, kind: str, met: FaultCircumstances) -> str:
@@ -68,7 +99,7 @@ def why_thin(guarantee: str, kind: str, met: FaultCircumstances) -> str:
 
 def needs_more_work(guarantee: str, kind: str, met: FaultCircumstances) -> bool:
     """Return whether the evidence is thin for a reason that more operations before the fault can remove."""
-    return _has_few_changes(guarantee, met) or (met.lacks_dequeue and bool(_blind_spots(guarantee, kind, met)))
+    return _has_few_changes(guarantee, met) or misses_dequeue(guarantee, kind, met)
 
 
 def describe_never_met(met_by_kind: Mapping[str, FaultCircumstances]) -> Iterator[str]:
@@ -79,6 +110,8 @@ def describe_never_met(met_by_kind: Mapping[str, FaultCircumstances]) -> Iterato
         yield f"No {_either(list(small))} came after more than {format_size(max(small.values()))} of written values."
     if kinds := [kind for kind, met in restarts.items() if met.lacks_dequeue]:
         yield f"No {_either(kinds)} came after a dequeue."
+    if sizes and not any(EARLIER_RESTART in met.events for met in restarts.values()):
+        yield "No replica was restarted twice in one run."
     if POWER_LOSS not in sizes:
         return
     power = restarts[POWER_LOSS]
@@ -86,6 +119,8 @@ def describe_never_met(met_by_kind: Mapping[str, FaultCircumstances]) -> Iterato
         yield f"No power loss left {_either(states)}."
     if power.renamed_files:
         yield f"No power loss undid the rename of {join_names(power.renamed_files)}, although its directory was not synced."
+    else:
+        yield "No power loss undid the creation or removal of a file."
 
 
 def _either(names: list[str]) -> str:

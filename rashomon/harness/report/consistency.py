@@ -25,10 +25,10 @@ from rashomon.harness.checkers.guarantees import (
     severity_rank,
 )
 from rashomon.harness.history.circumstances import FaultCircumstances
-from rashomon.harness.report.cell_evidence import describe_evidence, describe_never_met, why_thin
+from rashomon.harness.report.cell_evidence import describe_evidence, describe_never_met, misses_dequeue, why_thin
 from rashomon.harness.report.explanation.path_cause import FAILED_START
 from rashomon.harness.report.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, in_order
-from rashomon.harness.report.held_rules import LEADER_HIT, RULE_BY_NAME, RULES, LeaderHits
+from rashomon.harness.report.held_rules import ALL_DELIVERED, LEADER_HIT, RULE_BY_NAME, RULES, LeaderHits
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.text import counted, join_names
 
@@ -42,6 +42,7 @@ _NEVER_RESTARTED = (
     "A replica could not start after all had been down, so their data was not checked. Fix that finding first."
 )
 _FAILS_IN_CRASH = "A power loss includes a crash, under which the guarantee was violated. Fix that finding first."
+_FAILS_WITHOUT_FAULT = "The guarantee was violated even without a fault. Fix that finding first."
 _NO_REASON = "Version 0.4.0 recorded no reason. Run again."
 
 
@@ -70,6 +71,10 @@ class Cell:
     @property
     def text(self) -> str:
         return ", ".join(evidence.text for evidence in self.evidence)
+
+    @property
+    def marked_text(self) -> str:
+        return f"{self.text} (thin)" if self.thin else self.text
 
 
 @dataclass(frozen=True)
@@ -153,6 +158,8 @@ class TableBuilder:
     _earlier_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
     """The runs with `held` that have not recorded their circumstances."""
     _met_by_cell: dict[tuple[str, str], FaultCircumstances] = field(default_factory=dict)
+    _runs_with_missing_elements: dict[tuple[str, str], tuple[int, str]] = field(default_factory=dict)
+    """By cell, the number of runs that only `ALL_DELIVERED` has kept from `held`, and the latest of them."""
     _met_by_kind: dict[str, FaultCircumstances] = field(default_factory=dict)
     _unrecorded_kinds: set[str] = field(default_factory=set)
     """The kinds of fault in runs of earlier versions. It is unknown what these faults have met."""
@@ -187,6 +194,9 @@ class TableBuilder:
             self._injected_kinds.add(test.faults)
             if isinstance(test, GuaranteeTest) and test.outcome == "held" and test.detail:
                 self._add_evidence(cell, test.met)
+            if test.reason == ALL_DELIVERED.name:
+                count, _ = self._runs_with_missing_elements.get(cell, (0, ""))
+                self._runs_with_missing_elements[cell] = count + 1, run
             if cell not in self._best_by_cell or _weight(test) > _weight(self._best_by_cell[cell][0]):
                 self._best_by_cell[cell] = test, run
         for damage in guarantees.damage:
@@ -260,10 +270,12 @@ class TableBuilder:
         if isinstance(best[0], MissedTest) and guarantee in (WRITES_KEPT, DELETES_KEPT) and kind in self._fatal_kinds:
             return _open_cell(kind, "not tested", _NEVER_RESTARTED)
         cell = self._cell_of_test(*best)
-        if (kind, cell.state) == (POWER_LOSS, "held"):
-            crash = self._cell(guarantee, CRASH, sightings)
-            if crash.state == "violated":
-                return _open_cell(kind, "unknown", _FAILS_IN_CRASH, crash.evidence[0].run)
+        reason_by_included_kind = {NO_FAULT: _FAILS_WITHOUT_FAULT} | (
+            {CRASH: _FAILS_IN_CRASH} if kind == POWER_LOSS else {}
+        )
+        for included, reason in reason_by_included_kind.items() if cell.state == "held" and kind != NO_FAULT else ():
+            if (other := self._cell(guarantee, included, sightings)).state == "violated":
+                return _open_cell(kind, "unknown", reason, other.evidence[0].run)
         return cell
 
     def _why_no_test(self, kind: str) -> str:
@@ -298,6 +310,13 @@ class TableBuilder:
             evidence = describe_evidence(guarantee, kind, met, self._held_runs_by_cell[guarantee, kind])
             thin = why_thin(guarantee, kind, met)
         more = f"; {counted(others, 'more run')}" if others > 0 else ""
+        count, doubtful_run = self._runs_with_missing_elements.get((guarantee, kind), (0, ""))
+        if (
+            count and met and misses_dequeue(guarantee, kind, met)
+        ):  # only the doubtful runs could have provoked the loss
+            return _open_cell(kind, "unknown", ALL_DELIVERED.explain(), doubtful_run)
+        if count:
+            more += f"; {counted(count, 'other run')} lacked elements that interrupted dequeues may have taken"
         return Cell(kind, "held", (CellEntry("held", run),), rests_on=evidence + more, met=met, thin=thin)
 
 

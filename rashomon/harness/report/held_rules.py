@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from rashomon.harness.checkers.guarantees import DELETES_KEPT, READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
-from rashomon.harness.report.fault_kinds import CRASH, DISK, NETWORK, PAUSE, POWER_LOSS
+from rashomon.harness.report.fault_kinds import CRASH, DISK, NETWORK, PAUSE, POWER_LOSS, RESTART
 from rashomon.harness.run_result import RunGuarantees
 
 LONG_OUTAGE_SECONDS = 4
@@ -242,12 +242,13 @@ ALL_DELIVERED = HeldRule(
 )
 LEADER_HIT = HeldRule(
     name="leader hit",
-    kinds=(NETWORK, PAUSE, CRASH),
+    kinds=(NETWORK, PAUSE, CRASH, RESTART),
     scope="schedule",
     requirement="On real replicas of an external system, some conclusive run cut the leader off from a majority, paused "
-    "it, or killed it. If the leader is unknown, one run did that to each replica that takes writes.",
+    "it, or stopped it. If the leader is unknown, one run did that to each replica that takes writes.",
     problem="The leader may have been spared",
-    advice="Let a search run longer, or aim a `partition` with `shape: isolate`, a `pause` or a `kill` at such a replica",
+    advice="Let a search run longer, or aim a `partition` with `shape: isolate`, a `pause`, a `kill` or a `restart` at "
+    "such a replica",
 )
 
 RULES = (
@@ -293,7 +294,9 @@ class LeaderHits:
             self._alternatives.add(frozenset(run.leaders))
         for guarantee in run.names:
             for kind in run.passed_kinds(guarantee):
-                self._hits_by_cell.setdefault((guarantee, kind), []).append(set(run.hits.get(kind, ())))
+                is_unrecorded = kind == RESTART and not run.met  # version 0.5 did not record what a restart has hit
+                hits = run.leaders if is_unrecorded else run.hits.get(kind, ())
+                self._hits_by_cell.setdefault((guarantee, kind), []).append(set(hits))
 
     def missing(self, guarantee: str, kind: str) -> list[str]:
         """Return the targets that a cell still needs."""

@@ -85,11 +85,13 @@ class JobSummary:
         if rows:
             blocks.append(markdown_table(self.columns, ([*map(literal, row.cells)] for row in rows)))
         for table in self.consistency[:limit]:
-            lines = ([row.guarantee, *(cell.text for cell in row.cells)] for row in table.rows)
+            lines = ([row.guarantee, *(cell.marked_text for cell in row.cells)] for row in table.rows)
             headings = [literal(table.system), *table.columns]
             blocks.append(markdown_table(headings, ([*map(literal, line)] for line in lines)))
-            if table.reasons:
-                blocks.append("\n".join(f"- {prose(str(reason))}" for reason in table.reasons))
+            remarks = [*(f"thin: {sentence}" for sentence in table.thin_cells), *map(str, table.reasons)]
+            remarks += [f"never occurred: {' '.join(table.never_met)}"] if table.never_met else []
+            if remarks:
+                blocks.append("\n".join(f"- {prose(remark)}" for remark in remarks))
         if notes := self.notes[:limit]:
             blocks.append("\n".join(f"- {prose(note)}" for note in notes))
         for section in sorted(self.sections, key=lambda section: section.as_expected)[:limit]:

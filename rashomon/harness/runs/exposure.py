@@ -13,13 +13,20 @@ from dataclasses import replace
 from functools import cached_property
 
 from rashomon.faults.cluster import CLIENT
+from rashomon.faults.restarts import clean_exit_codes
 from rashomon.faults.targets import LEADER
 from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.circumstances import CLEAN_EXIT, EVENT_BY_FILE_STATE, PARTIAL_FILE, FaultCircumstances
+from rashomon.harness.history.circumstances import (
+    CLEAN_EXIT,
+    EARLIER_RESTART,
+    EVENT_BY_FILE_STATE,
+    PARTIAL_FILE,
+    FaultCircumstances,
+)
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report import held_rules as rules
-from rashomon.harness.report.fault_kinds import CRASH, MEMBERSHIP, POWER_LOSS, RESTART, kind_of_injection
+from rashomon.harness.report.fault_kinds import CRASH, MEMBERSHIP, POWER_LOSS, RESTART, kind_of_injection, stops_all
 from rashomon.harness.report.held_rules import LONG_OUTAGE_SECONDS, HeldRule
 from rashomon.harness.runs.activity import Activity, Change
 from rashomon.harness.spec.run import RunSpec
@@ -38,6 +45,11 @@ class _ChangeTimes:
 
     def before(self, time: float) -> int:
         return bisect_left(self._acknowledged, time)
+
+    def last_before(self, time: float) -> int:
+        """Return when the last change before a time was acknowledged, or 0 if there was none."""
+        count = self.before(time)
+        return self._acknowledged[count - 1] if count else 0
 
     def during(self, fault: RecordedInjection) -> int:
         end = _end_of(fault)
@@ -114,7 +126,9 @@ class Exposure:
         """See `RunGuarantees.hits`."""
         members = self._spec.initial_members
         hits_by_kind: dict[str, set[str]] = {}
-        for fault in filter(_separates_servers, self._verified):
+        for fault in (
+            fault for fault in self._verified if _separates_servers(fault) or kind_of_injection(fault) == RESTART
+        ):
             hit = {
                 target for target in fault.targets if not fault.links or _lacks_majority(target, members, fault.links)
             }
@@ -149,9 +163,17 @@ class Exposure:
             return met
         changes = [name for name, time in self._activity.first_by_function.items() if time < fault.began]
         reach = fault.power_reach if fault.power_reach and fault.power_reach.outcome == "reached" else None
+        earlier = (restart for restart in self._restarts if _end_of(restart) <= fault.began)
+        if any(target in fault.targets for restart in earlier for target in _restarted_by(restart)):
+            changes.append(EARLIER_RESTART)
+        is_partial = kind_of_injection(fault) == RESTART and not any(stops_all(fault, group) for group in self._groups)
         return replace(
             met,
             faults=1,
+            fault_names=[fault.acted_as],
+            idle_seconds=round(max(0, fault.begun_at - self._writes.last_before(exposed_until)) / 1e9, 1),
+            failed_exits=_exits_of(fault).count(False),
+            spared_replica=is_partial and len(self._spec.initial_members) > 1,
             missed_writes=self._lasting_writes.during(fault),
             events=[*changes, *_effects_of(fault)],
             data_files=list(reach.files) if reach else [],
@@ -221,9 +243,15 @@ class Exposure:
         return list(dict.fromkeys(file for reach in reaches if reach.outcome == "untracked" for file in reach.files))
 
 
+def _exits_of(fault: RecordedInjection) -> list[bool]:
+    """Return for each replica that has exited after a signal whether it did so without an error."""
+    stops = (row for row in fault.measurements if row.get("was_killed") is False)
+    return [row.get("exit_code") is None or row["exit_code"] in clean_exit_codes(row["signal"]) for row in stops]
+
+
 def _effects_of(fault: RecordedInjection) -> Iterator[str]:
     """Yield how the fault's targets have ended, and in which states it has left their files."""
-    if any(row.get("was_killed") is False for row in fault.measurements):
+    if any(_exits_of(fault)):
         yield CLEAN_EXIT
     for replica in fault.targets:
         for file in fault.partial_files(replica).values():

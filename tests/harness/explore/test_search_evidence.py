@@ -69,6 +69,10 @@ HOLE = FaultCircumstances(events=["hole in a file"], written_bytes=20 * MIB)
         (HOLE, replace(HOLE, events=["torn append"]), "no hole in a file"),
         (HOLE, replace(HOLE, written_bytes=2048), "only 2 KiB of data instead of 20.0 MiB"),
         (None, FaultCircumstances(), ""),
+        (FaultCircumstances(writes=110), FaultCircumstances(writes=33), "fewer than half of 110 writes"),
+        (FaultCircumstances(writes=110), FaultCircumstances(writes=60), ""),
+        (FaultCircumstances(writes=20), FaultCircumstances(writes=5), ""),
+        pytest.param(FaultCircumstances(writes=5000), FaultCircumstances(writes=300), "", id="the fix adds a sync"),
     ],
 )
 def test_a_repeat_is_conclusive_only_under_the_circumstances_of_its_finding(needed, met, lacking):

@@ -55,6 +55,22 @@ def cut_off(replica, began, healed):
             [RecordedInjection(0, "kill", 0, targets=["n1"], healing="verified")],
             snapshot("n1 could not start after a power loss had discarded its unsynced writes"),
         ),
+        pytest.param(
+            "data/id",
+            "n1 crashed: exit code 1; last output: data/id is too large",
+            [
+                RecordedInjection(
+                    0,
+                    "kill",
+                    0,
+                    targets=["n1"],
+                    healing="verified",
+                    measurements=[{"replica": "n1", "file": "data/id", "lost_bytes": 5}],
+                )
+            ],
+            "n1 could not start again after kill #1",
+            id="it has survived such a loss",
+        ),
         (
             "id.lock",
             "n1 crashed: exit code 1; last output: id.lock exists",

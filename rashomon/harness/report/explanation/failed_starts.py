@@ -84,12 +84,20 @@ def _names(error: str, file: str) -> bool:
     return bool(re.search(rf"(?<![\w.-]){escaped}(?![\w/-]|\.\w)", error))
 
 
-def _survives_kills(replica: str, faults: Sequence[RecordedInjection]) -> bool:
-    """Return whether a replica has started after a kill. Otherwise any kill may be fatal, as with a stale lock file."""
+def _survived_kills(replica: str, faults: Sequence[RecordedInjection]) -> list[RecordedInjection]:
+    """Return the kills after which a replica has started. Without one, any kill may be fatal, as with a stale lock file."""
     kills = (fault for fault in faults if recorded_fault_traits(fault.fault).kills_target and replica in fault.targets)
-    return any(
-        kill.healing == "verified" and not (later.held and later.held.is_recovering) for kill, later in pairwise(kills)
-    )
+    return [
+        kill
+        for kill, later in pairwise(kills)
+        if kill.healing == "verified" and not (later.held and later.held.is_recovering)
+    ]
+
+
+def _has_survived_loss(replica: str, error: str, faults: Sequence[RecordedInjection]) -> bool:
+    """Return whether a replica has started after losing unsynced bytes of a file that its later error names."""
+    survived = _survived_kills(replica, faults)
+    return any(_names(error, name) for fault in survived for name, _ in _lost_files(replica, fault))
 
 
 def _explain(
@@ -102,9 +110,9 @@ def _explain(
         effect = "left a file partly written"
     elif lost := [f"{count:,} bytes of {name}" for name, count in _lost_files(replica, fault) if _names(error, name)]:
         loss = f"{replica} lost {list_first(lost, _MAX_LISTED)} that were not synced"
-        effect = "discarded its unsynced writes"
+        effect = "" if _has_survived_loss(replica, error, faults) else "discarded its unsynced writes"
         facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error
-    if effect and _survives_kills(replica, faults):
+    if effect and _survived_kills(replica, faults):
         cause = f"{replica} could not start after a power loss had {effect}"
     return MessageExplanation("", [], [], cause, facts, cause_kind=_cause_kind(error))
 
