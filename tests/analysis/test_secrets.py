@@ -138,3 +138,10 @@ def test_a_configuration_is_shown_only_if_all_its_words_are_ordinary(tmp_path, c
     (tmp_path / "a.conf").write_text(content)
     (file,) = read_named_files("server a.conf", tmp_path, "", [], Secrets())
     assert file.text == shown
+
+
+def test_a_placeholder_after_a_short_option_is_no_password():
+    secrets = Secrets()
+    line = "valkey-cli -c -p {port} set {key} {value}"
+    secrets.learn_script(line)
+    assert secrets.hide_in_script(line) == line

@@ -20,10 +20,12 @@ from rashomon.harness.checkers.guarantees import (
     DELIVERED_ONCE,
     INVARIANTS_HOLD,
     ORDER_KEPT,
+    READS_CURRENT,
     RESULTS_CORRECT,
     WRITES_KEPT,
     severity_rank,
 )
+from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.history.circumstances import FaultCircumstances
 from rashomon.harness.report.cell_evidence import describe_evidence, describe_never_met, misses_dequeue, why_thin
 from rashomon.harness.report.explanation.path_cause import FAILED_START
@@ -39,8 +41,9 @@ _NO_SUCH_FAULT = "No run has had such a fault. Add one to `faults`, or let a sea
 _EARLIER_RULES = "recorded by version 0.4.0, whose rules were weaker"
 _ONLY_WITH_OTHERS = "A violation has occurred only next to other clusters so far. Search again with --jobs 1 --seed N."
 _NEVER_RESTARTED = (
-    "A replica could not start after all had been down, so their data was not checked. Fix that finding first."
+    "The replicas did not return after all had been down, so their data was not checked. Fix that finding first."
 )
+_HIDDEN_BY_OUTAGE = (WRITES_KEPT, DELETES_KEPT, READS_CURRENT)
 _FAILS_IN_CRASH = "A power loss includes a crash, under which the guarantee was violated. Fix that finding first."
 _FAILS_WITHOUT_FAULT = "The guarantee was violated even without a fault. Fix that finding first."
 _NO_REASON = "Version 0.4.0 recorded no reason. Run again."
@@ -141,6 +144,11 @@ class _Sighting(NamedTuple):
     faults: frozenset[str]
 
 
+def kept_cluster_down(damage: Damage) -> bool:
+    """Return whether a replica could not start, or nothing succeeded, after all replicas had been down."""
+    return damage.were_all_down and (damage.cause.startswith(FAILED_START) or damage.anomaly == NO_PROGRESS)
+
+
 @dataclass
 class TableBuilder:
     """Collects the runs of one system. Its size does not grow with their number."""
@@ -214,7 +222,7 @@ class TableBuilder:
         faults = frozenset(damage.faults or [NO_FAULT])
         self._guarantees.add(damage.guarantee)
         self.columns |= faults
-        if damage.were_all_down and damage.cause.startswith(FAILED_START):
+        if kept_cluster_down(damage):
             self._fatal_kinds |= faults
         sighting = _Sighting(damage.guarantee, label, faults)
         self._run_by_sighting[sighting] = self._run_by_sighting.get(sighting) or run
@@ -267,7 +275,7 @@ class TableBuilder:
             return _open_cell(kind, "unknown", self.reason_by_excluded_kind[kind])
         if best is None:
             return _open_cell(kind, "not tested", self._why_no_test(kind))
-        if isinstance(best[0], MissedTest) and guarantee in (WRITES_KEPT, DELETES_KEPT) and kind in self._fatal_kinds:
+        if isinstance(best[0], MissedTest) and guarantee in _HIDDEN_BY_OUTAGE and kind in self._fatal_kinds:
             return _open_cell(kind, "not tested", _NEVER_RESTARTED)
         cell = self._cell_of_test(*best)
         reason_by_included_kind = {NO_FAULT: _FAILS_WITHOUT_FAULT} | (

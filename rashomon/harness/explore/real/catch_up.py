@@ -4,7 +4,7 @@ The opening hits the leader, and a system without failover takes no writes meanw
 each replica in turn if the leader is unknown. They fill the row "replicas recover" of the consistency report. If the
 leader is unknown, they also make sure that it is hit.
 
-A further run tests the data under power loss if the replicas could not start after one. Many products do not sync an ID that
+A further run tests the data under power loss if the replicas did not return after one. Many products do not sync an ID that
 they write at their first start, and that would hide whether they keep their writes.
 """
 
@@ -25,7 +25,7 @@ from rashomon.harness.explore.real.playbook import (
 )
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import Trial
-from rashomon.harness.report.explanation.path_cause import FAILED_START
+from rashomon.harness.report.consistency import kept_cluster_down
 from rashomon.harness.report.fault_kinds import POWER_LOSS
 from rashomon.harness.report.held_rules import MISSED_WRITES, REACHED_DATA, LeaderHits
 from rashomon.harness.run_result import RunGuarantees
@@ -49,13 +49,13 @@ def catch_up_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Tr
 
 
 def _is_power_loss_blocked(state: SearchState, subject: int) -> bool:
-    """Return whether a replica could not start after a plain power loss of all, and after no other such fault."""
+    """Return whether the replicas did not return after a plain power loss of all, and after no other such fault."""
     kinds = {
         kind
         for run in state.runs
         if run.subject == subject and run.guarantees and set(run.patterns) & set(FIRST_OF_THEIR_KIND)
         for damage in run.guarantees.damage
-        if damage.were_all_down and damage.cause.startswith(FAILED_START)
+        if kept_cluster_down(damage)
         for kind in damage.faults
     }
     return kinds == {POWER_LOSS}

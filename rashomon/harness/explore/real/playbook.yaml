@@ -156,7 +156,7 @@ ballast_run:
     - {faults: {kill: {}}, once_for_seconds: 0.5, afterwards: [*stop-all]}
     - {faults: {restart: {}}, once_for_seconds: 0.5}
 
-# The run of `catch_up.py` for a system that cannot start after a power loss. The restart makes the files of the first start
+# The run of `catch_up.py` for a system that does not return after a power loss. The restart makes the files of the first start
 # count as synced, which Linux would do after about 30 seconds.
 later_power_loss:
   all are restarted, and then lose power:

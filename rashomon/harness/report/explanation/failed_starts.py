@@ -108,9 +108,12 @@ def _explain(
     effect = ""
     if any(_names(error, name) for name in fault.partial_files(replica)):
         effect = "left a file partly written"
-    elif lost := [f"{count:,} bytes of {name}" for name, count in _lost_files(replica, fault) if _names(error, name)]:
-        loss = f"{replica} lost {list_first(lost, _MAX_LISTED)} that were not synced"
-        effect = "" if _has_survived_loss(replica, error, faults) else "discarded its unsynced writes"
+    elif lost := _lost_files(replica, fault):
+        named = [(name, count) for name, count in lost if _names(error, name)]
+        amounts = [f"{count:,} bytes of {name}" for name, count in named or lost]
+        loss = f"{replica} lost {list_first(amounts, _MAX_LISTED)} that were not synced"
+        if named and not _has_survived_loss(replica, error, faults):
+            effect = "discarded its unsynced writes"
         facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error
     if effect and _survived_kills(replica, faults):
         cause = f"{replica} could not start after a power loss had {effect}"
