@@ -116,6 +116,15 @@ def test_a_finding_of_the_first_stage_is_tried_alone_only_after_the_opening(tmp_
     assert set(phases) == {"opening"}
 
 
+def test_a_run_with_many_slow_failovers_does_not_begin_at_the_end_of_the_budget(tmp_path):
+    search = search_of(describe(tmp_path))
+    slow = replace(SLOW, failover_seconds=20.0, acceptance={"unicode": "refused"})
+    while (trial := search.next_trial()).words != "several pauses":
+        search.record(trial, slow)
+    assert search.next_trial(is_budget_ending=True, seconds_left=110).words == "several pauses"
+    assert search.next_trial(is_budget_ending=True, seconds_left=20).words != "several pauses"
+
+
 def durations(search):
     trials = search.patterns.first_pass()
     return {trial.words: [options["for_seconds"] for _, options in trial.choice.named_faults] for trial in trials}

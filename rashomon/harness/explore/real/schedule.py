@@ -184,14 +184,18 @@ class Scheduler:
             for phase, rows in self._table(started, running, is_budget_ending, fits_opening, needs_ballast).items():
                 for row in rows:
                     trial = row.next_trial(started, running, None if phase == _EARLIER_RESULTS else subject)
-                    if trial and (phase == _EARLIER_RESULTS or not self._takes_too_long(trial, seconds_left)):
+                    if trial and (
+                        phase == _EARLIER_RESULTS or not self._takes_too_long(trial, seconds_left, is_budget_ending)
+                    ):
                         trial = self.patterns.with_later_patterns(trial, running, seconds_left / len(self.plans))
                         return replace(self._with_known_causes(trial), phase=phase)
         return None
 
-    def _takes_too_long(self, trial: Trial, seconds_left: float) -> bool:
-        """Return whether a long run of a finding would overrun the budget, or take the time of untried patterns."""
+    def _takes_too_long(self, trial: Trial, seconds_left: float, is_budget_ending: bool) -> bool:
+        """Return whether a long run would overrun the budget, or a run of a finding would take the time of untried patterns."""
         seconds = expected_seconds(trial.choice, self.plans[trial.subject].learned.failover_seconds or 0.0)
+        if is_budget_ending and seconds > seconds_left + _LONG_RUN_SECONDS:  # the next invocation begins with it
+            return True
         if not trial.examines_finding or seconds <= max(_LONG_RUN_SECONDS, trial.choice.seconds):
             return False
         return seconds > seconds_left or bool(self.patterns.of_untried_patterns())
