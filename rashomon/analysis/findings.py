@@ -115,11 +115,15 @@ class AnalyzedFinding:
         if saved.is_final:
             return "The run that found it has repeated it."
         occurrence = f"It occurred in {counted(saved.runs, 'run')} of the search"
-        doubt = " No run has shown yet that it needs a fault." if _may_need_no_fault(saved) else ""
+        doubt = (
+            " The search has not tested yet whether it also occurs without a fault."
+            if _may_need_no_fault(saved)
+            else ""
+        )
         if not saved.best.tried:
             return f"{occurrence}. The search has not tried to reproduce it yet.{doubt}"
-        reduced = f" The run was reduced: {', '.join(saved.changes)}." if saved.changes else ""
-        return f"{occurrence}, and was {saved.reproduction}.{reduced}{doubt}"
+        reduced = f" The search has simplified the run ({', '.join(saved.changes)})." if saved.changes else ""
+        return f"{occurrence}. In deliberate repeats, it was {saved.reproduction}.{reduced}{doubt}"
 
 
 def _may_need_no_fault(saved: RealFinding) -> bool:

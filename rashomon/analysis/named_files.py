@@ -31,6 +31,8 @@ _HINT = re.compile(
     r"|phrase|hmac|signature|community|hook",
     re.IGNORECASE,
 )
+_HINT_IN_NAME = re.compile(rf"(?<![a-z])(?:{_HINT.pattern})", re.IGNORECASE)
+"""Matches only at the beginning of a word, because a file is often named after a product such as Valkey."""
 _WORD = re.compile(r"""[^\s"'=:,;{}\[\]()<>]+""")
 _ORDINARY_PART = re.compile(r"[A-Za-z]*\d{0,5}|\d+[A-Za-z]{0,3}|\*")
 _SEPARATORS = re.compile(r"[._/$-]")
@@ -98,7 +100,8 @@ def _shown_or_withheld(name: str, content: str, description: str, is_in_project:
     if len(settings) > _MAX_SHOWN_BYTES:
         return NamedFile(name, why_withheld="it is too long")
     numbered = (word for word in _NUMBERED_WORD.findall(settings) if word not in description)
-    if _HINT.search(f"{name} {settings}") or any(map(_is_unusual, _WORD.findall(settings))) or any(numbered):
+    has_hint = _HINT_IN_NAME.search(name) or _HINT.search(settings)
+    if has_hint or any(map(_is_unusual, _WORD.findall(settings))) or any(numbered):
         return NamedFile(name, why_withheld="it may contain a credential")
     return NamedFile(name, settings)
 

@@ -45,7 +45,7 @@ _RANDOM_WORD = re.compile(
 )
 _VARIABLE = re.compile(r"\$(\w+)|\$\{(\w+)\}")
 _PUBLIC_VALUE = re.compile(
-    r"(?i:true|false|yes|no|on|off|null|none|localhost)|127\.0\.0\.1|0\.0\.0\.0|[^\w]*|\{\w+\}?|<\w+>|\$\(.*|\$\{\w+:-.*"
+    r"(?i:true|false|yes|no|on|off|null|none|localhost)|127\.0\.0\.1|0\.0\.0\.0|[^\w]*|\{\w+[}:]?|<\w+>|\$\(.*|\$\{\w+:-.*"
 )
 _SMALL_NUMBER = re.compile(r"\d{1,5}(\.\d+)?")
 _END_OF_VALUE = re.compile(r"""[&,;"'\\)}\]]""")

@@ -133,6 +133,9 @@ def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
     if open_cells := sum(cell.state in OPEN_STATES for cell in cells):
         combinations = f"{len(cells)} combinations of a guarantee and a kind of fault"
         yield capitalize(f"{opening}the search has no result for {open_cells} of the {combinations}.")
+        unsettled = [row.guarantee for row in system.table.rows if all(cell.state in OPEN_STATES for cell in row.cells)]
+        if unsettled and len(unsettled) < len(system.table.rows):
+            yield f"It has none at all on whether {join_names(unsettled)}."
 
 
 def _in_past_tense(guarantee: str) -> str:

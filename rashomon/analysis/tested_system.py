@@ -38,6 +38,8 @@ class TestedSystem:
     version: ProductVersion = field(default_factory=ProductVersion)
     is_builtin: bool = False
     file_name: str = ""
+    introduction: str = ""
+    """The text under the description's key `description`."""
     description: str = ""
     """The description as YAML, without comments."""
     start_lines: str = ""
@@ -54,7 +56,14 @@ class TestedSystem:
     def title(self) -> str:
         """The product's name and its version number, followed by the options."""
         product, has_options, options = self.name.partition("(")
-        return " ".join(filter(None, [product, self.version.number, has_options + options]))
+        version = self.version.brief
+        names_other_product = self.version.number and version[:1].isupper() and product.lower() not in version.lower()
+        words = [f"{product}:", version] if names_other_product else [product, self.version.number]
+        return " ".join(filter(None, [*words, has_options + options]))
+
+    @property
+    def withheld_files(self) -> list[str]:
+        return [file.name for file in self.files if not file.text]
 
 
 def describe_systems(search: Search) -> tuple[list[TestedSystem], Secrets]:
@@ -108,6 +117,7 @@ def _describe(search: Search, number: int, files: Sequence[NamedFile], secrets: 
         data = without_secrets(yaml.safe_load(path.read_text("utf-8")), secrets)
         tested.version = version_of(system)
         tested.file_name = path.name
+        tested.introduction = str(data.get("description", ""))
         tested.description = _as_yaml(data)
         tested.start_lines = _start_lines(data)
         tested.client_lines = "\n".join(_client_lines(data))

@@ -151,6 +151,6 @@ def test_an_error_is_in_doubt_if_ordinary_output_follows_it(following, continues
 def test_a_fault_is_in_doubt_until_a_run_without_it_has_lacked_the_finding(staged):
     staged.add_stale_read()
     (finding,) = staged.analyze().findings
-    assert finding.recurrence.endswith("No run has shown yet that it needs a fault.")
+    assert finding.recurrence.endswith("whether it also occurs without a fault.")
     finding.saved.reduction.rejected.append("without kill")
     assert "needs a fault" not in finding.recurrence

@@ -145,3 +145,10 @@ def test_a_placeholder_after_a_short_option_is_no_password():
     line = "valkey-cli -c -p {port} set {key} {value}"
     secrets.learn_script(line)
     assert secrets.hide_in_script(line) == line
+
+
+@pytest.mark.parametrize(("name", "is_shown"), [("valkey1.conf", True), ("api-keys.conf", False)])
+def test_the_name_of_a_product_is_no_hint_at_a_credential(tmp_path, name, is_shown):
+    (tmp_path / name).write_text("port 6379")
+    (file,) = read_named_files(f"server {name}", tmp_path, "", [], Secrets())
+    assert bool(file.text) == is_shown

@@ -13,9 +13,11 @@ from inline_snapshot import snapshot
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.models import MODELS
+from rashomon.harness.checkers.run.final_reads import LAST_ROUND
 from rashomon.harness.checkers.run.lost_operations import find_lost_operations
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.operations import HistoryOperation, precedes, set_positions_by_time
+from tests.support.staged_runs import Run
 
 HISTORIES = 400
 
@@ -227,3 +229,22 @@ def test_a_result_says_how_many_operations_were_lost_and_when_they_were_acknowle
 
 def _as_json(result: Any) -> Any:
     return list(result) if isinstance(result, frozenset | tuple) else result
+
+
+@pytest.mark.parametrize(("last_readers", "is_lost"), [(["n1", "n2", "n3"], True), (["n2", "n3"], False)])
+def test_a_write_that_a_replica_rolls_back_during_the_final_reads_is_lost(last_readers, is_lost):
+    run = Run()
+    run.send("write", "a", 1, replica="n1")
+    run.events.append(
+        {"type": "info", "process": HARNESS, "f": "note", "value": FINAL_READS, "time": run.events[-1]["time"]}
+    )
+    for replica in ("n1", "n2", "n3"):
+        run.send("read", "a", result=1 if replica == "n1" else None, replica=replica)
+    run.events.append(
+        {"type": "info", "process": HARNESS, "f": LAST_ROUND, "value": "", "time": run.events[-1]["time"]}
+    )
+    for replica in last_readers:
+        run.send("read", "a", result=None, replica=replica)
+    history = [{**event, "index": index} for index, event in enumerate(run.events)]
+    result = Linearizable().check(history, CheckOptions(model=MODELS["register"]()))
+    assert result.gone.startswith("at least 1 acknowledged write") == is_lost

@@ -23,7 +23,7 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
 from rashomon.harness.checkers.models.traits import traits_of
 from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation, sort_findings
-from rashomon.harness.checkers.run.final_reads import final_reads_begin, were_cut_short
+from rashomon.harness.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events, were_cut_short
 from rashomon.harness.checkers.text.describe import called, span, what
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.functions import DELETE
@@ -114,8 +114,10 @@ class Linearizable(Checker):
             since = final_reads_begin(history)
             part.findings = explain_violations(violated, model, limits, budget.seconds_left, since)
             if since is not None and not were_cut_short(history, since):
+                last_round = harness_events(history, since).get(LAST_ROUND, since)
                 losses = (
-                    find_lost_operations(partition.key, partition.operations, model, since) for partition in violated
+                    find_lost_operations(partition.key, partition.operations, model, since, last_round)
+                    for partition in violated
                 )
                 part.losses = list(filter(None, (loss and without_lost_deletes(loss, model) for loss in losses)))
         elif self.linearization and not violated and not undecided:

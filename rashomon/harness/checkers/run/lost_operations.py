@@ -61,12 +61,13 @@ def keys_with_lost_operations(history: Sequence[Event], model: Model) -> set[str
 
 
 def find_lost_operations(
-    key: str, operations: Sequence[HistoryOperation], model: Model, final_reads: int
+    key: str, operations: Sequence[HistoryOperation], model: Model, final_reads: int, last_round: int = 0
 ) -> LostOperations | None:
     """Return the lost acknowledged operations of one key, or None if the history does not prove any loss.
 
     `operations` contains the key's `ok` and `info` operations. Reads that were called after the position `final_reads`
-    count as final reads.
+    count as final reads. If their replicas were all read again after the position `last_round`, only those reads count,
+    because a former leader may at first have had the writes that it was about to roll back.
     """
     path = traits_of(model).lost_operations_rule
     if path is None:
@@ -77,6 +78,11 @@ def find_lost_operations(
         for operation in operations
         if operation.f in RETURNS_VALUE and operation.type == "ok" and operation.began > final_reads
     ]
+    repeated = [read for read in last_reads if read.began > last_round]
+    if len(repeated) >= MIN_FINAL_READS and {read.replica for read in repeated} == {
+        read.replica for read in last_reads
+    }:
+        last_reads = repeated
     is_settled = all(end_of(change) <= final_reads for change in changes if change.type == "ok")
     if len(last_reads) < MIN_FINAL_READS or not is_settled:
         return None
