@@ -21,6 +21,9 @@ from rashomon.faults.real_disks import EVENT_FIELDS, real_disks_of
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
+STILL_STARTING = "the targets are up, and the next crash point was reached before they responded"
+"""The evidence of a healing that has not waited for the start. Stored histories depend on its wording."""
+
 _MAX_FILES_LISTED = 5
 
 
@@ -62,7 +65,7 @@ class ProcessFault(Fault):
         if not evidence.effective and _is_at_crash_point(context):
             states = in_parallel(context.cluster.state, injection.targets)
             if all(state == "up" for state in states):
-                return Evidence(True, "the targets are up, and the next crash point was reached before they responded")
+                return Evidence(True, STILL_STARTING)
         return evidence
 
     def _measure(self, context: FaultContext, injection: Injection, state: str, silent: bool) -> Measurements:

@@ -11,6 +11,7 @@ from typing import Protocol, runtime_checkable
 from rashomon.harness.campaign.checks import check_options, checker_names, make_checkers, run_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits, run_checker
+from rashomon.harness.checkers.guarantees import LOSSES
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.checkers.models.model import Model
@@ -114,7 +115,10 @@ class ViolationWatch:
 
     def _first_violation(self, results: Iterable[CheckResult]) -> CheckResult | None:
         expected = self._spec.expected_anomalies
+        # Before the final reads, a stale read can look like a loss. Such a run skips its idle time, so it need not end early.
+        may_mistake_loss = self._spec.skip_idle_time and "stale read" in self._spec.tolerated_anomalies
+        counted = [name for name in expected if not (may_mistake_loss and name in LOSSES)]
         for result in results:
-            if any(name in expected or not expected for name in anomalies_of([result])):
+            if any(name in counted or not expected for name in anomalies_of([result])):
                 return result
         return None

@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.faults.processes import STILL_STARTING
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.operation_errors import connect_failure
 from rashomon.harness.report.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority
 from rashomon.harness.report.headline import Causes, headline, read_causes
@@ -92,6 +94,15 @@ def test_a_crash_during_a_restart_names_the_fault(lost_file, error, others, caus
     (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [*others, kill])
     explanation = check.findings[0].explanation
     assert (explanation and explanation.cause) == cause
+
+
+@pytest.mark.parametrize(("error", "is_failed_start"), [(connect_failure("refused"), True), ("not primary", False)])
+def test_a_crash_is_a_failed_start_if_the_restarted_replica_has_never_listened(error, is_failed_start):
+    crash = Finding("liveness", "replica crashed", "n1 crashed.\nAt 3 s, n1 crashed: exit code 1.", prefix_end=30)
+    kill = RecordedInjection(1, "kill", 1, healed_at=10, targets=["n1"], healing_detail=STILL_STARTING)
+    history = [{"type": "fail", "process": 0, "replica": "n1", "time": 20, "error": error}]
+    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill], history)
+    assert (check.findings[0].explanation is not None) == is_failed_start
 
 
 def test_who_took_over_without_the_write_is_named():

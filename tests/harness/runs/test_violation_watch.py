@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from rashomon.harness.campaign.checks import check_options
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import HistoryWriter, SavedHistory
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from tests.support.specs import spec_of
@@ -113,3 +114,12 @@ def test_the_watch_waits_for_a_violation_that_the_run_will_accept(
     assert (
         ViolationWatch(spec, tmp_path / "history.jsonl")._find(history, check_options(spec)) is not None
     ) == is_found
+
+
+@pytest.mark.parametrize(("tolerated", "is_found"), [([], True), (["stale read"], False)])
+def test_a_missing_write_does_not_end_a_run_in_which_it_may_be_a_stale_read(tmp_path, tolerated, is_found):
+    expectation = {"expected_anomalies": ["lost write"], "tolerated_anomalies": tolerated}
+    spec = spec_of(system={"name": "mine.yaml"}, skip_idle_time=True, **expectation)
+    result = CheckResult("linearizable", "violation", "", [Finding("linearizable", "lost write", "")])
+    violation = ViolationWatch(spec, tmp_path / "history.jsonl")._first_violation([result])
+    assert (violation is not None) == is_found

@@ -17,6 +17,7 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
+from rashomon.harness.checkers.guarantees import LOSSES
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, REPLICA_BEHIND, condition_event
@@ -323,7 +324,10 @@ class VerifiedFinalReads(PatientFinalReads):
         checkers = checks.checkers or workload.checkers_for(self._spec.workload.options)
         isolation = checks.options.get("isolation", {})
         is_strict = Linearizable.name in checkers or isolation.get("level") == "strict-serializable"
-        seeks_lag = self._known is not None or REPLICA_BEHIND in self._spec.expected_anomalies
+        expected = self._spec.expected_anomalies
+        # The campaign of a finding waits like its search, since a former leader may roll its writes back only later.
+        repeats_loss = self._spec.skip_idle_time and not LOSSES.isdisjoint(expected)
+        seeks_lag = self._known is not None or REPLICA_BEHIND in expected or repeats_loss
         return workload.model in MODELS.paths and isolation.get("durability", True) and (seeks_lag or not is_strict)
 
     @cached_property

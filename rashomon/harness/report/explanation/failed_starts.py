@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import PurePosixPath
 
+from rashomon.faults.processes import STILL_STARTING
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
 from rashomon.harness.checkers.run.liveness import CRASHED
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.report.explanation.path_cause import FAILED_START, PLACE_MARK
 from rashomon.harness.systems.death import quoted_error
 from rashomon.harness.systems.log_text import readable
@@ -33,7 +36,9 @@ _VARIABLE_PARTS = re.compile(
 )
 
 
-def explain_failed_starts(checks: Sequence[CheckResult], faults: Sequence[RecordedInjection]) -> list[CheckResult]:
+def explain_failed_starts(
+    checks: Sequence[CheckResult], faults: Sequence[RecordedInjection], history: Iterable[Event] = ()
+) -> list[CheckResult]:
     """Return the checks with a cause for each crash that kept a fault from restarting its replica."""
     failed = [fault for fault in faults if fault.healing == "failed" and _only_stops(fault)]
 
@@ -45,12 +50,34 @@ def explain_failed_starts(checks: Sequence[CheckResult], faults: Sequence[Record
             has_same_cause = "" != _cause_kind(finding.sentence) == _cause_kind(fault.healing_detail)
             if replica in fault.targets and is_later and (has_same_error or has_same_cause):
                 return replace(finding, explanation=_explain(replica, fault, finding.sentence, faults))
+        if finding.anomaly == CRASHED and (unfinished := _unfinished_restart(finding, faults, history)):
+            replica = finding.sentence.partition(" ")[0]
+            return replace(finding, explanation=_explain(replica, unfinished, finding.sentence, faults))
         return finding
 
     # Another fault, such as a full disk or a wrong clock, may have kept the replica from starting.
     if not all(_only_stops(fault) or recorded_fault_traits(fault.fault).category == "link" for fault in faults):
         return list(checks)
     return [replace(check, findings=list(map(explained, check.findings))) for check in checks]
+
+
+def _unfinished_restart(
+    crash: Finding, faults: Sequence[RecordedInjection], history: Iterable[Event]
+) -> RecordedInjection | None:
+    """Return the last fault before a crash, if its replica was still starting and has refused every connection since."""
+    replica = crash.sentence.partition(" ")[0]
+    crashed_at = crash.prefix_end or 0
+    earlier = [fault for fault in faults if replica in fault.targets and fault.began < crashed_at]
+    if not earlier or earlier[-1].healing_detail != STILL_STARTING:
+        return None
+    restarted_at = earlier[-1].ended or 0
+    errors = [
+        str(event.get("error") or "")
+        for event in history
+        if event.get("replica") == replica and event["type"] != "invoke" and isinstance(event["process"], int)
+        if restarted_at < event["time"] < crashed_at
+    ]
+    return earlier[-1] if errors and all(OperationError.parse(error).while_connecting for error in errors) else None
 
 
 def _without_digits(text: str) -> str:

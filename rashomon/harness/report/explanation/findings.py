@@ -49,7 +49,7 @@ def explain_with_recording(
     checks: Sequence[CheckResult], history: Sequence[Event], run: RecordedCluster
 ) -> list[CheckResult]:
     """Like `explain_findings`, for real replicas and for servers in virtual time."""
-    checks = explain_failed_starts(checks, find_injections(history))
+    checks = explain_failed_starts(checks, find_injections(history), history)
     findings = _alternate_anomalies(filter(is_about_a_value, _explainable(checks)))[:_MAX_FINDINGS]
     if not findings:
         return list(checks)
