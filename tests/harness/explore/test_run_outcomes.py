@@ -87,7 +87,7 @@ def test_a_violation_keeps_its_damage_and_the_sentences_of_its_findings(outcome_
     assert (outcome.verdict, outcome.reason, outcome.folder) == ("violation", "reason", str(tmp_path))
     assert (outcome.anomalies, outcome.guarantees) == (fields["anomalies"], fields["guarantees"])
     assert outcome.sentences == {0: LOSS.sentence, 1: STALE.sentence}
-    assert (outcome.operations, outcome.failover_seconds) == (32, 1.5)
+    assert (outcome.operations, outcome.failover_seconds) == (32, None)  # no replica has taken over
     assert (outcome.coverage, outcome.has_doubts, outcome.was_interrupted) == (None, False, False)
 
 

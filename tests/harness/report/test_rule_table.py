@@ -19,7 +19,7 @@ BY_GUARANTEE = {
     READS: {"later read", "plain reads"},
 }
 BY_KIND = {"power loss": {"tracked files", "reached data"}} | {
-    kind: {"leader hit"} for kind in ("network", "pause", "crash")
+    kind: {"leader hit"} for kind in ("network", "pause", "crash", "restart")
 }
 STOPS = ("crash", "power loss")
 BY_CELL = {

@@ -193,8 +193,10 @@ class Scheduler:
 
     def _takes_too_long(self, trial: Trial, seconds_left: float, is_budget_ending: bool) -> bool:
         """Return whether a long run would overrun the budget, or a run of a finding would take the time of untried patterns."""
-        seconds = expected_seconds(trial.choice, self.plans[trial.subject].learned.failover_seconds or 0.0)
-        if is_budget_ending and seconds > seconds_left + _LONG_RUN_SECONDS:  # the next invocation begins with it
+        failover_seconds = self.plans[trial.subject].learned.failover_seconds or 0.0
+        seconds = expected_seconds(trial.choice, failover_seconds)
+        waits_for_failovers = trial.purpose == "shape" and trial.choice.skips_idle_time and failover_seconds > 0
+        if waits_for_failovers and is_budget_ending and seconds > seconds_left + _LONG_RUN_SECONDS:
             return True
         if not trial.examines_finding or seconds <= max(_LONG_RUN_SECONDS, trial.choice.seconds):
             return False
@@ -241,5 +243,5 @@ class Scheduler:
 
     def _can_wait(self, isolation: Trial) -> bool:
         """Return whether the opening may go first, because only the first stage is suspected. It had a fresh cluster."""
-        suspected = self.state.findings[isolation.number].reduction.suspected_stages
-        return suspected == [0] and bool(self.patterns.openings())
+        finding = self.state.distinct_findings().get(isolation.number)
+        return finding is not None and finding.reduction.suspected_stages == [0] and bool(self.patterns.openings())
