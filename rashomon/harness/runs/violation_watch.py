@@ -116,7 +116,7 @@ class ViolationWatch:
     def _first_violation(self, results: Iterable[CheckResult]) -> CheckResult | None:
         expected = self._spec.expected_anomalies
         # Before the final reads, a stale read can look like a loss. Such a run skips its idle time, so it need not end early.
-        may_mistake_loss = self._spec.skip_idle_time and "stale read" in self._spec.tolerated_anomalies
+        may_mistake_loss = self._spec.repeats_finding and "stale read" in self._spec.tolerated_anomalies
         counted = [name for name in expected if not (may_mistake_loss and name in LOSSES)]
         for result in results:
             if any(name in counted or not expected for name in anomalies_of([result])):

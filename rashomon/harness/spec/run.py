@@ -395,6 +395,11 @@ class RunSpec(ExtensibleSpec):
         return self.loses_power or any(fault_traits(name).needs_sync_tracing for name in self.allowed_faults)
 
     @property
+    def repeats_finding(self) -> bool:
+        """Whether the run expects an anomaly and skips its idle time, like the saved campaign of a search's finding."""
+        return self.skip_idle_time and bool(self.expected_anomalies)
+
+    @property
     def has_request_steps(self) -> bool:
         """Whether the run's faults are triggered by the steps of a request."""
         return any(stream.trigger is not None and stream.trigger.step for stream in self.nemesis.streams)

@@ -326,7 +326,7 @@ class VerifiedFinalReads(PatientFinalReads):
         is_strict = Linearizable.name in checkers or isolation.get("level") == "strict-serializable"
         expected = self._spec.expected_anomalies
         # The campaign of a finding waits like its search, since a former leader may roll its writes back only later.
-        repeats_loss = self._spec.skip_idle_time and not LOSSES.isdisjoint(expected)
+        repeats_loss = self._spec.repeats_finding and not LOSSES.isdisjoint(expected)
         seeks_lag = self._known is not None or REPLICA_BEHIND in expected or repeats_loss
         return workload.model in MODELS.paths and isolation.get("durability", True) and (seeks_lag or not is_strict)
 
