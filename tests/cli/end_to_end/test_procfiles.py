@@ -260,6 +260,21 @@ def test_next_to_a_mount_point_only_existing_files_are_read_only(trial: Trial) -
     assert files_of(project) == before
 
 
+def test_next_to_a_mount_point_a_directory_keeps_its_owner(trial: Trial) -> None:
+    """Docker mounts its directory next to the homes of servers in `/var/lib`."""
+    if os.geteuid() != 0:
+        pytest.skip("needs root")
+    project = trial.place
+    assert project
+    (project / "mounted").mkdir()
+    (project / "home").mkdir()
+    os.chown(project / "home", 4711, 4711)
+    (project / "Procfile").write_text("test $(stat -c %u home) = 4711 && ./store 8001 data\n")
+    trial.prefix = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs none mounted && exec "$@"', "sh"]
+    code, output = trial.run("init", "Procfile")
+    assert code == 0, output
+
+
 @pytest.mark.parametrize("is_root", [True, False])
 def test_a_directory_of_the_project_can_be_renamed(trial: Trial, is_root: bool) -> None:
     project = trial.place

@@ -210,7 +210,8 @@ def _create_stub(real: Path, stub: Path) -> None:
     if real.is_symlink():
         stub.symlink_to(real.readlink())
     elif real.is_dir():
-        stub.mkdir(stat.S_IMODE(real.stat().st_mode) | stat.S_IRWXU)
+        stub.mkdir()
+        copy_permissions(real, stub)  # the overlay on the stub takes its owner from the stub
     elif real.is_file():
         stub.touch()
 
