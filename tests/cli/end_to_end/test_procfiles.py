@@ -260,10 +260,9 @@ def test_next_to_a_mount_point_only_existing_files_are_read_only(trial: Trial) -
     assert files_of(project) == before
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_next_to_a_mount_point_a_directory_keeps_its_owner(trial: Trial) -> None:
     """Docker mounts its directory next to the homes of servers in `/var/lib`."""
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
     project = trial.place
     assert project
     (project / "mounted").mkdir()

@@ -138,6 +138,7 @@ class _Overlays:
         names = [entry.name for entry in real.iterdir() if directory / entry.name not in self._data]
         if directory != _ROOT:
             stubs = self._new_work_directory()
+            copy_permissions(real, stubs)
             for name in names:
                 with suppress(OSError):  # the entry has disappeared
                     _create_stub(real / name, stubs / name)
@@ -174,7 +175,7 @@ class _Overlays:
         self._covered.append(path)
         if not upper.exists():
             upper.mkdir(parents=True)
-            copy_permissions(path, upper)
+            copy_permissions(lower, upper)  # by now, `path` may show the new directory
         with _opened(lower) as lowerdir, _opened(upper) as upperdir, _opened(self._new_work_directory()) as workdir:
             layers = f"lowerdir={lowerdir},upperdir={upperdir},workdir={workdir}"
             _mount(Path("overlay"), path, b"overlay", 0, f"{layers},{self._options}".encode())
@@ -210,8 +211,7 @@ def _create_stub(real: Path, stub: Path) -> None:
     if real.is_symlink():
         stub.symlink_to(real.readlink())
     elif real.is_dir():
-        stub.mkdir()
-        copy_permissions(real, stub)  # the overlay on the stub takes its owner from the stub
+        stub.mkdir(stat.S_IMODE(real.stat().st_mode) | stat.S_IRWXU)
     elif real.is_file():
         stub.touch()
 
