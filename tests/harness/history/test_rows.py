@@ -116,6 +116,16 @@ def test_a_write_that_returned_an_error_may_not_have_happened(result):
     assert check([{**once[0], "result": False}, once[1]], "write-once").verdict == "violation"
 
 
+@pytest.mark.parametrize("model", ["auto", "lock"])
+def test_a_write_under_a_lock_that_returned_false_was_rejected(model):
+    history = [
+        {"f": "acquire", "value": {"owner": "a", "lease_seconds": 2}, "result": True, "call": 0, "return": 1},
+        {"f": "write", "value": "a", "result": False, "call": 4, "return": 5},
+    ]
+    statistics = check(history, model).statistics
+    assert (statistics["writes_after_lease"], statistics["writes_rejected"]) == (1, 1)
+
+
 def test_a_written_word_that_also_means_null_is_rejected_if_it_matters(tmp_path):
     table = "f,value,result,call,return\nwrite,None,,0,1\nread,,{},2,3\n"
     code, _, output = run_check(tmp_path, table.format("None"))

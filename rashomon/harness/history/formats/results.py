@@ -60,6 +60,8 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_r
             read.has_result = True
     _interpret_delete_counts(record)
     interpret_empty_queues(record)
+    # The resource that a lock protects rejects a write by returning false.
+    write_may_return_false = write_may_return_false or any(other.f == "acquire" for other in record.operations)
     written: set[str] | None = None
     for operation in record.operations:
         result = operation.result
