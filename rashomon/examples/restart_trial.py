@@ -43,6 +43,7 @@ _MAX_FIXES = 3
 _MIN_GAIN_SECONDS = 3.0
 """The time that starting replicas together must promise to save, to be worth a trial."""
 _MAX_ERROR_CHARACTERS = 300
+_MAX_GUESS_CHARACTERS = 100
 _FIRST_VALUE = 4_712_001
 
 
@@ -89,7 +90,7 @@ def try_restarts(system: type[StartLinesSystem], say: Callable[[str], None]) -> 
         report.failure = trial.first_failure("restart")
         if report.failure:
             say("The cluster does not serve again. Trying what an operator might do ...")
-            report.fix = trial.find_fix(report.failure)
+            report.fix = trial.find_fix(report.failure, say)
     if report.failure and report.fix and report.fix.step:  # a replica needs its step however it was stopped
         report.failure = report.failure.model_copy(update={"after": ["restart", "kill"], "target": "one"})
     elif report.failure:
@@ -201,10 +202,12 @@ class _TrialCluster:
                 self._report.seconds_by_target[target] = seconds
         return None
 
-    def find_fix(self, failure: FailedRestart) -> RestartFix | None:
+    def find_fix(self, failure: FailedRestart, say: Callable[[str], None]) -> RestartFix | None:
         original = self._system.description
         directories = {replica: self.cluster.host.paths(replica)[1] for replica in self.cluster.replicas}
-        for fix in islice(possible_fixes(original, failure, directories), _MAX_FIXES):
+        fixes = list(islice(possible_fixes(original, failure, directories), _MAX_FIXES))
+        for number, fix in enumerate(fixes, 1):
+            say(f"  guess {number} of {len(fixes)}: {shorten(redact(fix.lines[0]), _MAX_GUESS_CHARACTERS)}")
             self._system.description = fix.applied_to(original)
             if self.first_failure("restart", is_after_fix=True) is None:
                 return fix

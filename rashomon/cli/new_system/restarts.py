@@ -49,6 +49,9 @@ def check_restarts(path: Path, lines_file: Path, variables: Mapping[str, str]) -
             report = try_restarts(system, click.echo)
     except (BadInput, ClusterError) as error:
         return RestartCheck([], [visible(f"Restarts could not be tried: {error}.")])
+    except KeyboardInterrupt:
+        click.echo(visible(f"{path} can be used, but a search reports it as a finding if a replica does not restart."))
+        raise
     if keys := new_keys(report, system.description.ready_seconds):
         text = path.read_text("utf-8")
         for key in keys:

@@ -36,7 +36,7 @@ from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, as_sentences
 from rashomon.harness.report.trace_file import stored_before_reply
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.text import capitalize
+from rashomon.harness.text import capitalize, join_names
 
 _MAX_FINDINGS = 50
 """The maximum number of findings that a report shows. The report also states the total number."""
@@ -99,6 +99,8 @@ class Causes:
             return Headline(symptom, finding.cause)
         if finding.sentence.startswith(OTHER_KEY):
             return Headline(OTHER_KEY.rstrip("."))
+        if primaries := self._rival_primaries(finding.operations):
+            return Headline(symptom, f"{join_names(primaries)} were primaries at the same time")
         if not finding.operations or self.has_programs or self.has_steps or finding.facts:
             return None
         last = max(finding.operations, key=lambda operation: operation.call)
@@ -218,6 +220,21 @@ class Causes:
         if first is None or second is None:
             return []
         return replicas if any(self._describe_outage(replica, max(first, second)) for replica in replicas) else []
+
+    def _rival_primaries(self, operations: Sequence[DisplayedOperation]) -> list[str]:
+        """Return the SQL servers that committed the writes of a proof, if several did, and all still led at the end."""
+        commits = [
+            (operation.replica, operation.returned or 0)
+            for operation in operations
+            if operation.replica and operation.statements and operation.outcome == "ok" and not operation.only_reads
+        ]
+        replicas = sorted({replica for replica, _ in commits}, key=replica_order)
+        last = max((time for _, time in commits), default=0)
+        for replica, time in commits:
+            since = self._leader_since(replica, last)
+            if since is None or since > time:
+                return []
+        return replicas if len(replicas) > 1 else []
 
     def _leader_since(self, replica: str, time: int) -> int | None:
         """Return since when the replica had led without interruption at `time`, or None if it was not a leader then."""

@@ -150,7 +150,7 @@ TRACKED_FILES = HeldRule(
     state="unknown",
     requirement="No data was in a file whose syncs cannot be tracked.",
     problem="The power loss could not roll back the files with the data",
-    advice="Keep the data in the replica's directory, and turn off writable memory mappings",
+    advice="The run's notes say why. Keep the data in the replica's directory, without direct I/O or memory mappings",
 )
 REACHED_DATA = HeldRule(
     name="reached data",

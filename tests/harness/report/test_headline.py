@@ -222,6 +222,18 @@ def test_two_primaries_remain_for_a_moment_after_the_partition_has_healed(old, n
     assert title_of("stale read", roles, []) == "Stale read"
 
 
+def test_sql_servers_that_commit_as_primaries_at_the_same_time_are_the_cause():
+    append = {"f": "transaction", "value": [["append", "x", 1]], "type": "ok", "statements": ["COMMIT;"]}
+    first = {**append, "process": 0, "replica": "n1", "call": 1, "return": 2}
+    second = {**append, "process": 1, "replica": "n2", "call": 5, "return": 6}
+    proof = read({"anomaly": "lists differ", "sentence": "...", "operations": [first, second]})
+    split_brain = [leads("n1", 0, 10), leads("n2", 4, 10)]
+    assert title("violation", proof, roles=split_brain) == "Lists differ: n1 and n2 were primaries at the same time"
+    failover = [leads("n1", 0, 3), leads("n2", 4, 10)]
+    for roles in ([], failover, [*failover, leads("n1", 5, 10)]):
+        assert title("violation", proof, roles=roles) == "Lists differ"
+
+
 def test_a_replica_that_still_reaches_a_majority_was_not_cut_off():
     pair = RecordedInjection(1, "partition", 1, 1, healed_at=9, targets=["n1", "n2", "n3"], links=["n1->n2", "n2->n1"])
     roles = [leads("n3", 0, 10)]
