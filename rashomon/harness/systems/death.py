@@ -78,6 +78,7 @@ _SURVIVED_TRACE = re.compile(
 _CONTINUED_ERROR = re.compile(r"^(thread '.*panicked at .*:|terminate called .*|Caused by:)\n[ \t]*", re.MULTILINE)
 """Matches an error of Rust or C++ whose message is on the next line."""
 _QUOTED_FRAMES = 3
+_MAX_CONTEXT_SECONDS = 3
 _MAX_QUOTED_CHARACTERS = 300
 
 _POSSIBLE_ERROR = re.compile(
@@ -168,11 +169,18 @@ def last_output_of(log: str, count: int) -> str:
     error, *following = lines[(final or errors)[-1] :]
     rest = "\n".join(following)
     if len(following) < count and not _FRAME.search(rest):
-        return last_lines("\n".join(lines), count)
+        recent = [line for line in lines[-count:] if not _seconds(error) - _seconds(line) > _MAX_CONTEXT_SECONDS]
+        return last_lines("\n".join(recent), count)
     frames = [" ".join("".join(match).split()) for match in _FRAME.findall(rest)]
     frames = [frame for frame in frames if not _RUNTIME_FRAME.match(frame)]
     first = [_shortened(line) for line in (error.strip(), *frames[:_QUOTED_FRAMES])]
     return " / ".join(filter(None, [*first, "...", last_lines(_FRAME.sub("", rest), count)]))
+
+
+def _seconds(line: str) -> float:
+    """Return the time of day at the beginning of a log line, or NaN."""
+    time = re.search(r"(?<![\d:])(\d\d):(\d\d):(\d\d)", line[:_LEVEL_CHARACTERS])
+    return int(time[1]) * 3600 + int(time[2]) * 60 + int(time[3]) if time else float("nan")
 
 
 def _without_other_traces(log: str) -> str:

@@ -105,6 +105,16 @@ def test_a_crash_is_a_failed_start_if_the_restarted_replica_has_never_listened(e
     assert (check.findings[0].explanation is not None) == is_failed_start
 
 
+@pytest.mark.parametrize(("has_served", "cause"), [(False, "n1 could not start again after kill #1"), (True, None)])
+def test_a_crash_is_a_failed_start_if_the_replica_was_down_after_its_restart(has_served, cause):
+    crash = Finding("liveness", "replica crashed", "n1 crashed.\nAt 3 s, n1 crashed: exit code 1.", prefix_end=30)
+    kill = RecordedInjection(1, "kill", 1, healed_at=10, targets=["n1"], healing="ineffective")
+    history = [{"type": "ok", "process": 0, "replica": "n1", "time": 20}] * has_served
+    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill], history)
+    explanation = check.findings[0].explanation
+    assert (explanation and explanation.cause) == cause
+
+
 def test_who_took_over_without_the_write_is_named():
     roles = [leads("n1", 0, 4), leads("n2", 5, 10)]
     assert title("violation", read(finding()), roles=roles) == snapshot("A write was lost: n2 took over without it")

@@ -526,6 +526,11 @@ def test_the_log_excerpt_of_a_replica_contains_its_error(log: str, words: str) -
     assert words in wording(describe_death("n1", 1, log, {}, lines=3).reason)
 
 
+def test_the_log_excerpt_leaves_out_lines_from_long_before_the_error() -> None:
+    log = "16:01:09.9 STATEMENT: UPDATE\n16:01:14.9 starting\n16:01:15.2 FATAL: lock file is empty\n"
+    assert "last output: 16:01:14.9 starting / 16:01:15.2 FATAL" in describe_death("n1", 1, log, {}, lines=3).reason
+
+
 def test_an_early_shortage_does_not_excuse_a_late_crash() -> None:
     log = "No space left on device\n" + "fine\n" * 2000 + "panic: lost\n"
     assert describe_death("n1", 1, log, {}).doubt is None

@@ -68,7 +68,8 @@ def _unfinished_restart(
     replica = crash.sentence.partition(" ")[0]
     crashed_at = crash.prefix_end or 0
     earlier = [fault for fault in faults if replica in fault.targets and fault.began < crashed_at]
-    if not earlier or earlier[-1].healing_detail != STILL_STARTING:
+    is_down = bool(earlier) and earlier[-1].healing == "ineffective" and _only_stops(earlier[-1])
+    if not earlier or not (is_down or earlier[-1].healing_detail == STILL_STARTING):
         return None
     restarted_at = earlier[-1].ended or 0
     errors = [
@@ -77,7 +78,8 @@ def _unfinished_restart(
         if event.get("replica") == replica and event["type"] != "invoke" and isinstance(event["process"], int)
         if restarted_at < event["time"] < crashed_at
     ]
-    return earlier[-1] if errors and all(OperationError.parse(error).while_connecting for error in errors) else None
+    is_known = errors or (is_down and len(earlier[-1].targets) == 1)
+    return earlier[-1] if is_known and all(OperationError.parse(error).while_connecting for error in errors) else None
 
 
 def _without_digits(text: str) -> str:
