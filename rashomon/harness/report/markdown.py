@@ -12,6 +12,7 @@ from rashomon.harness.history.values import visible
 _PLAIN = re.compile(r"""(?!.*www\.)(?:[^\W_]|[ ,.;()='"%/+-]|:(?= ))*""", re.IGNORECASE)
 _CODE_SPAN = re.compile(r"\(?`[^`]+`[,.;:)]*")
 _WORD = re.compile(rf"{_CODE_SPAN.pattern}(?!\S)|\S+")
+_PUNCTUATED = re.compile(r"^(\(?)(.+?(?:\([^()]*\))?)([,.;:)]*)$")
 _LIST_NUMBER = re.compile(r"^(\d+)(?=[.)]( |$))")
 _ENTITIES = {ord(character): f"&#{ord(character)};" for character in string.punctuation}
 
@@ -55,7 +56,7 @@ def _word(word: str) -> str:
     if _PLAIN.fullmatch(f"{word} ") or _CODE_SPAN.fullmatch(word):
         return word
     fence = "`" * _longer_than_backticks(word)
-    return f"{fence} {word} {fence}" if "`" in word else f"`{word}`"
+    return f"{fence} {word} {fence}" if "`" in word else _PUNCTUATED.sub(r"\1`\2`\3", word)
 
 
 def _longer_than_backticks(text: str) -> int:

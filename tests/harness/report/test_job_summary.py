@@ -50,7 +50,8 @@ def test_a_sentence_stays_text(text):
 
 def test_only_the_special_words_of_a_sentence_become_code():
     sentence = "not tested: add `consistency: eventual`, as after kill #1."
-    assert prose(sentence) == "not tested: add `consistency: eventual`, as after kill `#1.`"
+    assert prose(sentence) == "not tested: add `consistency: eventual`, as after kill `#1`."
+    assert prose("files (a_b and c_d), f_g(), e_f,") == "files (`a_b` and `c_d`), `f_g()`, `e_f`,"
 
 
 def test_the_tests_do_not_write_to_the_real_job_page():
