@@ -37,6 +37,7 @@ from rashomon.cli.output.real_findings import FindingPrinter, describe_trial, re
 from rashomon.cli.output.real_progress import describe_failures
 from rashomon.cli.output.terminal import console, print_indented, print_plain
 from rashomon.cli.real_runs import SearchRunner
+from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.guarantees import READS_CURRENT
@@ -325,7 +326,9 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
             patterns = ", ".join(
                 plan.describe(pattern) for pattern, why in plan.reason_by_skipped_pattern.items() if why == reason
             )
-            print_indented(out, f"  [dim]skipped: {escape(patterns)} ({escape(reason)})[/]", "    ")
+            print_indented(
+                out, f"  [dim]skipped: {escape(patterns)} ({escape(without_requirements(reason))})[/]", "    "
+            )
         if problem := search.points.why_unavailable(number):
             print_indented(out, f"  [dim]skipped: crash points ({escape(problem)})[/]", "    ")
 

@@ -16,6 +16,7 @@ majority of the other members is up.
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import Generator, Iterator, Sequence
 from typing import ClassVar, Literal
 
@@ -51,6 +52,11 @@ class LeaveOptions(TargetOptions):
         description="the member that leaves: `one` (a random member), `leader`, `follower`, a replica's name, "
         "or the name of a group in the campaign's `replicas`, such as `server`",
     )
+
+
+def without_requirements(reason: str) -> str:
+    """Shorten the reason why a membership fault is unsupported, for a user who has not asked for that fault."""
+    return re.sub(r"^\w+: (the members of .* can't change): .*", r"\1", reason)
 
 
 class MembershipFault(Fault):

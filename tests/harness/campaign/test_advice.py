@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import RunSpec
@@ -69,3 +70,10 @@ def test_a_python_that_the_user_can_not_reach(tmp_path: Path) -> None:
     assert snapshot("the user nobody is not allowed to run $PYTHON (/closed/bin/python)") in wording(hint)
     assert snapshot("move `user: nobody` into the database's own entry of `kinds`") in wording(hint)
     assert system.hint_for_death(place, 1, "data/log: Permission denied") == ""
+
+
+def test_a_search_skips_membership_faults_without_advice_for_programmers(tmp_path: Path) -> None:
+    with pytest.raises(BadInput) as error:
+        load(tmp_path, "replace")
+    reason = "".join(str(error.value).partition("replace: the members")[1:])
+    assert without_requirements(reason) == "the members of mine can't change"
