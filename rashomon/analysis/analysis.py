@@ -18,6 +18,7 @@ from rashomon.analysis.matrix import Matrix
 from rashomon.analysis.saved_runs import find_run, split_case
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.tested_system import TestedSystem, campaign_text, describe_systems
+from rashomon.analysis.version import with_logged_version
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
@@ -139,6 +140,8 @@ def _analyze(
         tally = state.tally(subject, setup.name)
         patterns = _tried_patterns(runs, state)
         levels = table_of_levels(runs, directory)
+        for latest in filter(None, (find_run(directory, run.folder) for run in reversed(runs) if levels and has_setup)):
+            setup.version = with_logged_version(setup.version, latest)
         systems.append(SystemAnalysis(setup, runs, tally, table, availability, own, patterns, levels))
     path = next(filter(None, (find_run(directory, run.folder) for run in reversed(state.runs))), None)
     return Analysis(directory, state, systems, findings, secrets, has_setup, read_results(path, []) if path else None)

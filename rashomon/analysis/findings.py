@@ -43,6 +43,7 @@ _EXPECTATION_BY_GUARANTEE = {
     guarantees.LIMITS_MET: "The system stays within the limits of the campaign.",
 }
 _ANY_EXPECTATION = "The results can be explained by executing the requests one after the other."
+_SKIPPED_NUMBERS = " The skipped numbers are faults that were scheduled for another time, or had no effect."
 _ACTION_BY_KIND = {
     CRASH: "kill {} with SIGKILL",
     POWER_LOSS: "cut the power of {}",
@@ -120,8 +121,10 @@ class AnalyzedFinding:
             if _may_need_no_fault(saved)
             else ""
         )
+        if saved.points and saved.reduction.stage in ("isolation", "finished"):  # these follow the control
+            occurrence += ", but not when replicas were killed on a timer instead of at crash points"
         if not saved.best.tried:
-            return f"{occurrence}. The search has not tried to reproduce it yet.{doubt}"
+            return f"{occurrence}. The search has not repeated the run that found it yet.{doubt}"
         reduced = f" The search has simplified the run ({', '.join(saved.changes)})." if saved.changes else ""
         return f"{occurrence}. In deliberate repeats, it was {saved.reproduction}.{reduced}{doubt}"
 
@@ -247,7 +250,7 @@ def _describe_start(saved: RealFinding, run: RunDirectory | None = None) -> str:
     replicas = run.results.replicas if run else choice.replicas
     start = f"Start {counted(replicas, 'replica')}" if isinstance(replicas, int) else "Start the replicas"
     functions = [f"`{name}`" for name in run.results.operations.by_function] if run and not saved.is_final else []
-    load = join_names(functions) or f"the requests of the workload `{choice.workload}`"
+    load = f"{join_names(functions)} requests" if functions else f"the requests of the workload `{choice.workload}`"
     return f"{start}, and let concurrent clients send {load}."
 
 
@@ -259,7 +262,9 @@ def _describe_faults(injections: Sequence[RecordedInjection], until_ns: int) -> 
     if (earlier := len(faults) - _MAX_LISTED_FAULTS) > 0:
         names = join_names(list(dict.fromkeys(f"`{fault.fault}`" for fault in faults[:earlier])))
         yield f"Inject {counted(earlier, 'earlier fault')} ({names})."
-    yield from map(_describe_fault, faults[-_MAX_LISTED_FAULTS:])
+    for position, fault in list(enumerate(faults))[-_MAX_LISTED_FAULTS:]:
+        follows_gap = position > 0 and fault.number > faults[position - 1].number + 1
+        yield _describe_fault(fault) + (_SKIPPED_NUMBERS if follows_gap else "")
 
 
 def _describe_fault(fault: RecordedInjection) -> str:

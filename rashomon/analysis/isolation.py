@@ -18,7 +18,7 @@ from rashomon.harness.checkers.isolation.models import MODEL_OF, MODELS, READ_AT
 from rashomon.harness.checkers.isolation.sql_runs import PARTS, AnomalySummary, PartSummary, indexes_of, title_of_part
 from rashomon.harness.explore.real.state import Run
 from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.sql_levels import SQL_LEVELS
+from rashomon.harness.history.sql_levels import SQL_LEVELS, level_on_standby
 from rashomon.harness.report.fault_kinds import NO_FAULT, faults_behind, in_order, kinds_of_injections
 from rashomon.harness.report.pictures.finding import FindingView, read_findings
 from rashomon.harness.report.run_directory import RunDirectory, read_results, read_run_directory
@@ -108,14 +108,31 @@ class LevelTable:
         return sorted(best, key=lambda seen: (seen.setting.has_standby_reads, SQL_LEVELS.index(seen.setting.level)))
 
     def sentences(self) -> Iterator[str]:
-        """Yield what each column comes to under all faults together."""
-        for setting in (*self.settings(False), *self.settings(True)):
-            cells = [self.cell(setting, kind) for kind in self.kinds]
-            whole = LevelCell({model for cell in cells for model in cell.satisfied})
-            whole.anomalies = [anomaly for cell in cells for anomaly in cell.anomalies]
-            result = f"{join_names(whole.held)} held" if whole.held else "no level was confirmed"
-            names = [anomaly.name for anomaly in whole.distinct_anomalies]
-            yield f"At {setting}, {result}{f' (seen: {join_names(names)})' if names else ''}."
+        """Yield what each level comes to under all faults together, and then what `allowed` means."""
+        for level in SQL_LEVELS:
+            alone, with_standbys = (self._result(Setting(level, has_reads)) for has_reads in (False, True))
+            actual = f", which run at {level_on_standby(level)}" if level_on_standby(level) != level else ""
+            if alone and alone == with_standbys and not actual:
+                yield f"At {level}, {alone}, also with reads on standbys."
+            elif alone:
+                standbys = f" With reads on standbys{actual}, {with_standbys}." if with_standbys else ""
+                yield f"At {level}, {alone}.{standbys}"
+        if self.allowed:
+            yield "An allowed anomaly occurred, but is no violation, because the required level permits it."
+
+    def _result(self, setting: Setting) -> str:
+        if setting not in self.required_by_setting:
+            return ""
+        cells = [self.cell(setting, kind) for kind in self.kinds]
+        whole = LevelCell({model for cell in cells for model in cell.satisfied})
+        whole.anomalies = [anomaly for cell in cells for anomaly in cell.anomalies]
+        lists = [
+            f"{label}: {join_names(names)}"
+            for label, is_allowed in (("violation", False), ("allowed", True))
+            if (names := sorted({seen.name for seen in whole.anomalies if seen.is_allowed == is_allowed}))
+        ]
+        result = f"{join_names(whole.held)} held" if whole.held else "no level was confirmed"
+        return f"{result} ({'; '.join(lists)})" if lists else result
 
     def add(self, run: RunDirectory) -> None:
         injections = find_injections(run.events)

@@ -37,6 +37,11 @@ _WORD = re.compile(r"""[^\s"'=:,;{}\[\]()<>]+""")
 _ORDINARY_PART = re.compile(r"[A-Za-z]*\d{0,5}|\d+[A-Za-z]{0,3}|\*")
 _SEPARATORS = re.compile(r"[._/$-]")
 _NUMBERED_WORD = re.compile(r"[A-Za-z]{5,}\d+")
+_YAML_SYNTAX = re.compile(
+    r"""^[ -]*["']?\w+(?:: +|=)["']?\$\{\w+\}["']?$|^ +user:(?= \w+$)|(?<=[:-] )[&*](?=[\w-]+$)|(?<!\S)[!|&]+(?!\S)""",
+    re.MULTILINE,
+)
+"""Matches what only resembles a credential, as in a Compose file: `PASSWORD: ${NAME}`, `user:`, anchors and operators."""
 _SECTION = re.compile(r"\s*\[.*\]\s*")
 
 
@@ -68,7 +73,7 @@ def read_named_files(text: str, here: Path, env_file: str, others: Iterable[str]
             secrets.learn_text(content, only_quoted=path.suffix != ".sh")
             file_by_path[path] = NamedFile(name, why_withheld="a program")
         else:
-            _learn_settings(content, secrets)
+            _learn_settings(name, content, secrets)
             pending += _paths_in(content, here) if _CONFIGURATION.fullmatch(path.suffix) else []
             file_by_path[path] = _shown_or_withheld(name, content, text, path.resolve().is_relative_to(here.resolve()))
     return [file for path, file in file_by_path.items() if path.is_relative_to(here) or not is_code(path)]
@@ -99,11 +104,16 @@ def _shown_or_withheld(name: str, content: str, description: str, is_in_project:
         return NamedFile(name, why_withheld="it is not known to be a configuration")
     if len(settings) > _MAX_SHOWN_BYTES:
         return NamedFile(name, why_withheld="it is too long")
-    numbered = (word for word in _NUMBERED_WORD.findall(settings) if word not in description)
-    has_hint = _HINT_IN_NAME.search(name) or _HINT.search(settings)
-    if has_hint or any(map(_is_unusual, _WORD.findall(settings))) or any(numbered):
+    values = _without_syntax(name, settings)
+    numbered = (word for word in _NUMBERED_WORD.findall(values) if word not in description)
+    has_hint = _HINT_IN_NAME.search(name) or _HINT.search(values)
+    if has_hint or any(map(_is_unusual, _WORD.findall(values))) or any(numbered):
         return NamedFile(name, why_withheld="it may contain a credential")
     return NamedFile(name, settings)
+
+
+def _without_syntax(name: str, settings: str) -> str:
+    return _YAML_SYNTAX.sub("", settings) if name.endswith((".yaml", ".yml")) else settings
 
 
 def _is_unusual(word: str) -> bool:
@@ -111,11 +121,12 @@ def _is_unusual(word: str) -> bool:
     return looks_random(word) or not all(map(_ORDINARY_PART.fullmatch, _SEPARATORS.split(word)))
 
 
-def _learn_settings(content: str, secrets: Secrets) -> None:
+def _learn_settings(name: str, content: str, secrets: Secrets) -> None:
     """Learn every word that may be a credential, because the server may log it."""
     secrets.learn_text(content)
     settings = _COMMENT.sub("", content)
     secrets.learn_script(settings)
+    settings = _without_syntax(name, settings)
     words = content.split()
     if len(words) <= _MAX_WORDS_OF_KEY_FILE and len(words) == len(content.strip().splitlines()):
         for word in words:

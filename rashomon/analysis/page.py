@@ -98,7 +98,8 @@ def _environment() -> Environment:
 
 
 def _median_wait(waits: Sequence[ServiceGap]) -> float:
-    return statistics.median(wait.seconds for wait in waits)
+    """Return a time that occurred. The mean of a short and a long wait would resemble neither."""
+    return statistics.median_low(wait.seconds for wait in waits)
 
 
 def _short_time(seconds: float) -> str:

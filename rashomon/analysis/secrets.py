@@ -8,11 +8,17 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
+from pydantic import BaseModel
+
+from rashomon.faults.fault import FaultOptions
+from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.redact import MIN_SECRET_LENGTH, PASSWORD_IN_URL, pattern_of_secrets, redact
+from rashomon.harness.systems.sql.description import SqlDescription
+from rashomon.harness.workloads.workload import WorkloadOptions
 
 HIDDEN = "***"
 _MIN_LENGTH = 3
@@ -73,11 +79,28 @@ _ECHOED = re.compile(
     rf"\b(?:echo|printf)(?: -n| '%s')? +{_VALUE}(?=[^\n]*[|>][^\n]*(?i:pass|pw|secret|token|key|cookie))"
 )
 
+_SCHEMA = (Description, SqlDescription, WorkloadOptions, FaultOptions)
 _Span = tuple[int, int]
 
 
 def is_secret_name(name: str) -> bool:
-    return bool(_SECRET_NAME.search(name)) and not _NAME_OF_PATH.search(name)
+    return bool(_SECRET_NAME.search(name)) and not _NAME_OF_PATH.search(name) and not _is_own_key(name)
+
+
+def names_variables(key: str) -> bool:
+    """Return whether the value under a key of Rashomon's schema is the name of a variable, or a mapping to such names."""
+    return key.endswith(("_variable", "_variables")) and _is_own_key(key)
+
+
+def _is_own_key(name: str, models: Sequence[type[BaseModel]] = _SCHEMA) -> bool:
+    """Return whether Rashomon's schema has such a key for a number, a switch or the name of a variable."""
+    for model in models:
+        field = model.model_fields.get(name) if model.__module__.startswith("rashomon.") else None
+        if field and (name.endswith(("_variable", "_variables")) or isinstance(field.default, int | float)):
+            return True
+        if _is_own_key(name, model.__subclasses__()):
+            return True
+    return False
 
 
 def looks_random(text: str) -> bool:
@@ -94,6 +117,8 @@ class Secrets:
         self._values: set[str] = set()
         self._variables: set[str] = set()
         """The names of the variables that were seen in the place of a secret."""
+        self._declared_variables: set[str] = set()
+        """The names under a key such as `password_variable`, which are not hidden."""
 
     def add(self, value: str) -> None:
         """Hide a value everywhere. For a variable such as `$PHRASE`, its value is hidden."""
@@ -127,7 +152,11 @@ class Secrets:
 
     def learn_data(self, data: Any, name: str = "") -> None:
         """Learn the secrets in parsed YAML, whose strings may be scripts."""
-        if isinstance(data, dict):
+        if names_variables(name):
+            for variable in filter(None, data.values() if isinstance(data, dict) else [data]):
+                self._declared_variables.add(variable)
+                self.add(f"${variable}")
+        elif isinstance(data, dict):
             for key, value in data.items():
                 self.learn_data(value, name if self._is_secret(name) else str(key))
         elif isinstance(data, list):
@@ -162,7 +191,7 @@ class Secrets:
                 if text[start - 1] not in "\"'":
                     end = start + len(_without_closing(match["value"]))
                 is_count = _SMALL_NUMBER.fullmatch(text[start:end]) and not re.search("(?i)pass|pw|pin", match["name"])
-                if not (is_count and end - start <= _MIN_LENGTH):
+                if not (is_count and end - start <= _MIN_LENGTH) and text[start:end] not in self._declared_variables:
                     yield start, end
         for pattern in _UNNAMED_VALUES:
             yield from (match.span(1) for match in pattern.finditer(text))

@@ -54,7 +54,7 @@ def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
     for system in analysis.systems:
         if system.levels:
             opening = f"The isolation levels of {name_of(system)}:" if name_of(system) else ""
-            paragraphs.append(Paragraph(" ".join([opening, *system.levels.sentences()]).strip()))
+            paragraphs += map(Paragraph, [opening, *system.levels.sentences()])
     differences = [
         f"whether {join_names(guarantees)} {circumstances(kinds)}"
         for kinds, guarantees in _by_kinds(analysis.matrix.differences).items()

@@ -4,19 +4,25 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 import yaml
 
 from rashomon.analysis.named_files import NamedFile, read_named_files
-from rashomon.analysis.secrets import HIDDEN, Secrets, is_secret_name
+from rashomon.analysis.secrets import HIDDEN, Secrets, is_secret_name, names_variables
 from rashomon.analysis.version import ProductVersion, version_of
+from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.compose.format import Project, as_mapping
+from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.text import join_names
 
@@ -87,7 +93,20 @@ def _learn_secrets(search: Search, number: int, secrets: Secrets) -> list[NamedF
     loaded = search.state.loaded_files.get(number)
     read = [name for name in loaded.digests if name.startswith("./") and name != f"./{path.name}"] if loaded else []
     text = _as_yaml([data, subject.system_options])
-    return read_named_files(text, path.parent, system.description.env_file, read, secrets)
+    files = read_named_files(text, path.parent, system.description.env_file, read, secrets)
+    return [*files, *(_directories_of_services(system) if isinstance(system, ComposeSystem) else ())]
+
+
+def _directories_of_services(system: ComposeSystem) -> Iterator[NamedFile]:
+    """Yield the directories of the project that the services mount or are built from."""
+    with suppress(BadInput):
+        project = Project(system.compose_path, system.description.replicas, system.option_variables)
+        services = [service.keys for service in project.services.values() if service.is_active]
+        sources = [mount["source"] for keys in services for mount in keys["volumes"]]
+        sources += [as_mapping(keys.get("build")).get("context", "") for keys in services]
+        for path in map(Path, dict.fromkeys(sources)):
+            if path.is_relative_to(system.path.parent) and path.is_dir():
+                yield NamedFile(f"{path.relative_to(system.path.parent)}/", why_withheld="a directory")
 
 
 def _is_builtin(plan: Plan) -> bool:
@@ -100,7 +119,7 @@ def _describe(search: Search, number: int, files: Sequence[NamedFile], secrets: 
     subject = plan.subject
     skipped: dict[str, list[str]] = {}
     for pattern, reason in plan.reason_by_skipped_pattern.items():
-        skipped.setdefault(reason, []).append(plan.describe(pattern))
+        skipped.setdefault(without_requirements(reason), []).append(plan.describe(pattern))
     untried = [plan.describe(pattern) for owner, pattern in search.patterns.untried_patterns() if owner == number]
     tested = TestedSystem(subject.name, is_builtin=_is_builtin(plan), files=files, untried_patterns=untried)
     tested.patterns_by_skip_reason = skipped
@@ -139,6 +158,8 @@ def _limits(plan: Plan) -> Iterator[str]:
 
 def without_secrets(data: Any, secrets: Secrets, name: str = "") -> Any:
     """Return parsed YAML without the secrets in its strings, and without the comments in its scripts."""
+    if names_variables(name):
+        return data
     if isinstance(data, dict):
         inherits = name in _WITHOUT_SECRETS
         return {key: without_secrets(value, secrets, name if inherits else str(key)) for key, value in data.items()}

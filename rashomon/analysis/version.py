@@ -28,6 +28,10 @@ _MAX_OUTPUT_BYTES = 8192
 _MAX_LINE_LENGTH = 120
 _CHECKSUM_LENGTH = 12
 _NUMBER = re.compile(r"(?<![\d.])\d+\.\d+(?:\.\d+)?(?!\.?\d)")
+_MAX_LOG_BYTES = 64 * 1024
+_BANNER = re.compile(
+    r"starting (PostgreSQL) (\d+\.\d+)|\b(mysqld|mariadbd): ready for connections\.\s+Version: '([\d.]+)"
+)
 _ASSIGNMENT = re.compile(r"\w+=")
 _PREFIXES = ("exec", "env", "nohup")
 _PATH_SETTING = re.compile(r"(export\s+)?PATH=\S+")
@@ -65,6 +69,16 @@ def version_of(system: ExternalSystem) -> ProductVersion:
         problem = "the `version` command failed"
     names = _images(system) if isinstance(system, ComposeSystem) else list(_checksums(system))
     return ProductVersion("; ".join(filter(None, [join_names(names), problem])))
+
+
+def with_logged_version(version: ProductVersion, run: Path) -> ProductVersion:
+    """Add the version that an SQL server has logged at its start, unless a `version` command has given one."""
+    for path in () if version.number else sorted(run.glob("logs/n[0-9]*.log")):
+        with suppress(OSError), path.open("rb") as file:
+            if banner := _BANNER.search(file.read(_MAX_LOG_BYTES).decode("utf-8", "replace")):
+                product, number = filter(None, banner.groups())
+                return ProductVersion(", ".join(filter(None, [f"{product} {number}", version.text])), number)
+    return version
 
 
 def propose_version_command(script: str, earlier_lines: Sequence[str] = ()) -> str:
@@ -115,7 +129,7 @@ def _version_line(command: str, directory: Path, variables: Mapping[str, str]) -
 def _images(system: ComposeSystem) -> list[str]:
     with suppress(BadInput):
         services = Project(system.compose_path, system.description.replicas, system.option_variables).services
-        images = (services[name].image for name in system.description.replicas)
+        images = (services[name].keys.get("image") for name in system.description.replicas)
         return [f"the image {image}" for image in dict.fromkeys(images) if image]
     return []
 

@@ -9,12 +9,16 @@ import yaml
 from markdown_it import MarkdownIt
 
 from rashomon.analysis import page as page_module
+from rashomon.analysis.availability import ServiceGap
+from rashomon.analysis.findings import _describe_faults
 from rashomon.analysis.issue_text import issue_text
 from rashomon.analysis.page import analysis_page
 from rashomon.analysis.sentences import opening_paragraphs
 from rashomon.analysis.stack_trace import continues_after_error, stack_trace
 from rashomon.cli.output.analysis_files import write_analysis
 from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.explore.real.state import SuspectedPoints
+from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.job_summary import JobSummary
 from rashomon.home.app import make_home_app
 from tests.support.search_runs import capable_machine  # noqa: F401
@@ -154,3 +158,23 @@ def test_a_fault_is_in_doubt_until_a_run_without_it_has_lacked_the_finding(stage
     assert finding.recurrence.endswith("whether it also occurs without a fault.")
     finding.saved.reduction.rejected.append("without kill")
     assert "needs a fault" not in finding.recurrence
+
+
+def test_the_recurrence_names_the_run_with_a_timer(staged):
+    staged.add_crash()
+    (finding,) = staged.analyze().findings
+    assert "timer" not in finding.recurrence
+    finding.saved.points = SuspectedPoints(suspects=[])
+    finding.saved.reduction.stage = "isolation"
+    assert "but not when replicas were killed on a timer" in finding.recurrence
+
+
+def test_the_steps_name_requests_and_explain_skipped_numbers(staged):
+    staged.add_crash()
+    assert staged.analyze().findings[0].steps[0].endswith("` requests.")
+    kills = [RecordedInjection(number, "kill", number, targets=["n1"]) for number in (1, 3, 4)]
+    assert ["skipped numbers" in step for step in _describe_faults(kills, 9)] == [False, True, False]
+
+
+def test_the_median_wait_is_one_that_occurred():
+    assert page_module._median_wait([ServiceGap(0.03, False, ""), ServiceGap(8.0, True, "")]) == 0.03

@@ -36,7 +36,10 @@ def test_a_level_holds_only_with_enough_transactions_in_a_run_with_a_verdict():
 
 def test_an_anomaly_of_one_run_limits_what_another_has_shown():
     table = table_of(serial(50), lost_update("x@rc"))
-    assert list(table.sentences()) == ["At read committed, strong-causal held (seen: lost update)."]
+    assert list(table.sentences()) == [
+        "At read committed, strong-causal held (allowed: lost update).",
+        "An allowed anomaly occurred, but is no violation, because the required level permits it.",
+    ]
     assert [anomaly.name for anomaly in table.allowed] == ["lost update"]
 
 
@@ -47,4 +50,14 @@ def test_a_lost_write_rules_out_the_levels_of_the_stale_reads_that_it_explains()
     table = table_of(serial(50))
     results = RunResult(Path("lossy"), verdict="violation", checks=[replace(check, findings=[loss], allowed=[])])
     table.add(RunDirectory(results.directory, results, events=history))
-    assert list(table.sentences()) == ["At read committed, strong-session-serializable held (seen: lost write)."]
+    assert list(table.sentences()) == ["At read committed, strong-session-serializable held (violation: lost write)."]
+
+
+def test_each_level_has_one_line_that_names_the_level_of_the_standbys():
+    settings = [
+        Setting(level, has_reads) for level in ("read committed", "serializable") for has_reads in (False, True)
+    ]
+    assert list(LevelTable(dict.fromkeys(settings, "")).sentences()) == [
+        "At read committed, no level was confirmed, also with reads on standbys.",
+        "At serializable, no level was confirmed. With reads on standbys, which run at repeatable read, no level was confirmed.",
+    ]

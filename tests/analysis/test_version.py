@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from rashomon.analysis.version import ProductVersion, propose_version_command, version_of
+from rashomon.analysis.version import ProductVersion, propose_version_command, version_of, with_logged_version
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
@@ -62,3 +62,17 @@ def test_an_installed_program_is_found_by_its_path_or_by_a_line_that_extends_the
 @pytest.mark.parametrize("path", sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")), ids=lambda path: path.stem)
 def test_a_built_in_system_has_a_version_command(path):
     assert load_external_system(str(path)).description.version
+
+
+@pytest.mark.parametrize(
+    ("log", "brief"),
+    [
+        ("LOG:  starting PostgreSQL 15.20 (Debian 15.20-0) on x86_64", "PostgreSQL 15.20"),
+        ("[Note] mariadbd: ready for connections.\nVersion: '10.11.6-MariaDB'", "mariadbd 10.11.6"),
+        ("listening", "the image db:1"),
+    ],
+)
+def test_an_sql_server_logs_its_version(tmp_path, log, brief):
+    (tmp_path / "logs").mkdir()
+    (tmp_path / "logs/n1.log").write_text(log)
+    assert with_logged_version(ProductVersion("the image db:1"), tmp_path).brief == brief

@@ -60,7 +60,7 @@ def test_a_short_search_tells_the_primary_from_its_standby(trial):
     output = " ".join(output.split())
     assert code == 0, output
     assert "At serializable, strict-serializable held." in output
-    assert "stale read" in output.partition("At serializable with reads on standbys")[2]
+    assert "stale read" in output.partition("With reads on standbys, which run at repeatable read")[2]
     page = Path(trial.place, output.rpartition("analysis: ")[2]).read_text()
     assert "BEGIN ISOLATION LEVEL REPEATABLE READ;" in page and " on n2\n" in page
     events = [event for path in trial.place.rglob("history.jsonl") for event in read_history(path)]
