@@ -126,6 +126,8 @@ def run_command(
                 from rashomon.cli.explore_servers import offer_virtual_time  # slow to import
 
                 offer_virtual_time(console(), campaign, only)
+            elif not interrupt.is_set():
+                _suggest_more_tries(console(), cases, fields["runs"])
             sys.exit(code)
 
 
@@ -148,6 +150,15 @@ def _has_real_finding(cases: Sequence[RunSpec], fields: JsonFields) -> bool:
     """Return whether a campaign of system descriptions ran in real time, and had a violation that it did not expect."""
     is_real = all(source_of(case.system.name).copied_file and not case.cluster_kind.is_simulated for case in cases)
     return is_real and any(run["verdict"] == "violation" and not run["as_expected"] for run in fields["runs"])
+
+
+def _suggest_more_tries(out: Console, cases: Sequence[RunSpec], runs: Sequence[JsonFields]) -> None:
+    """Print the command that repeats a run in real time, if the campaign of a finding has not shown its violation."""
+    is_finding = all(case.until_violation and not case.cluster_kind.is_simulated for case in cases)
+    if is_finding and runs and all(run["verdict"] == "valid" for run in runs):
+        out.print("The finding did not recur. It may depend on timing, and need several tries:")
+        command = shlex.join(["rashomon", "replay", runs[-1]["directory"], "--times", "10"])
+        out.print(f"  {command}", markup=False, soft_wrap=True)
 
 
 def _is_external(case: RunSpec) -> bool:
