@@ -138,8 +138,11 @@ def describe_finding(finding: RealFinding, result: RunResult) -> str:
         cause = result.headline_detail
     if explanation and explanation.cause_kind == NOT_RECEIVED and finding.guarantee == WRITES_KEPT:
         cause = ""  # it explains only the first read that missed the write
-    anomalies = ", ".join(finding.anomalies)
-    return f"{anomalies}: {cause}" if cause and finding.isolation is None else anomalies
+    shown = {damage.anomaly for damage in result.guarantees.damage} if result.guarantees else set()
+    own = [name for name in finding.anomalies if name in shown] or finding.anomalies
+    others = ", ".join(name for name in finding.anomalies if name not in own)
+    text = ", ".join(own) + (f": {cause}" if cause and finding.isolation is None else "")
+    return f"{text} (other runs also showed: {others})" if others else text
 
 
 def _explanation_of(finding: RealFinding, result: RunResult) -> MessageExplanation | None:

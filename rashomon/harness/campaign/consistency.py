@@ -55,5 +55,6 @@ def suggest_eventual_consistency(case: RunSpec, anomalies: Collection[str]) -> s
         return None
     return (
         f"If {short_name(case.system.name)} may return stale reads, add the line `consistency: eventual` to its description. "
-        "They are then only measured, and lost data is still a violation."
+        "They are then only measured, and lost data is still a violation. "
+        "If the system has an option for consistent reads, you can also test it with that option."
     )

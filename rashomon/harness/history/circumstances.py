@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from rashomon.harness.text import counted, list_first
+from rashomon.harness.text import counted
 
 DEQUEUE: Final = "dequeue"
 ENQUEUE: Final = "enqueue"
@@ -101,7 +101,9 @@ class FaultCircumstances:
         return ENQUEUE in self.events and DEQUEUE not in self.events
 
     def describe_renames(self) -> str:
-        return f"{counted(len(self.renamed_files), 'unsynced rename')} ({list_first(self.renamed_files, 1)}) not undone"
+        first, *others = self.renamed_files
+        files = f"{first} and {counted(len(others), 'more file')}" if others else first
+        return f"a real power loss could undo the unsynced rename of {files}, but the simulated one did not"
 
 
 def format_size(size_bytes: int) -> str:

@@ -45,9 +45,9 @@ class PointCoverage:
         return sorted({*self.seen, *self.unselected})
 
     def __str__(self) -> str:
-        share = f"{len(self.tried)} of the {len(self.seen)} points that were seen"
+        share = f"{len(self.tried)} of the {len(self.seen)} crash points that were seen"
         if len(self.seen) == len(self.tried) == 1:
-            return "the only point that was seen"
+            return "the only crash point that was seen"
         return f"{share}, {len(self.tried_in_recovery)} of them during a recovery" if self.tried_in_recovery else share
 
     def as_event(self) -> Event:

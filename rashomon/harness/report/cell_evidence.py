@@ -79,7 +79,7 @@ def _blind_spots(guarantee: str, kind: str, met: FaultCircumstances) -> Iterator
     if kind in (CRASH, POWER_LOSS) and met.idle_seconds > _MAX_IDLE_SECONDS:
         yield f"no write in the {met.idle_seconds:g} s before"
     if kind == RESTART and met.failed_exits and CLEAN_EXIT not in met.events:
-        yield "no shutdown without an error"
+        yield "the replicas exited with an error code whenever they were asked to stop, so a clean shutdown was not tested"
     if met.spared_replica:
         yield "never all replicas at once"
     if kind == DISK and met.fault_names and all(map(_only_slows_disk, met.fault_names)):

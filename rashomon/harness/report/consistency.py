@@ -40,12 +40,12 @@ _PARTICIPLE_BY_GUARANTEE = {DELIVERED_ONCE: "repeated", ORDER_KEPT: "reordered"}
 _NO_SUCH_FAULT = "No run has had such a fault. Add one to `faults`, or let a search run longer."
 _EARLIER_RULES = "recorded by version 0.4.0, whose rules were weaker"
 _ONLY_WITH_OTHERS = "A violation has occurred only next to other clusters so far. Search again with --jobs 1 --seed N."
-_NEVER_RESTARTED = (
-    "The replicas did not return after all had been down, so their data was not checked. Fix that finding first."
-)
+_NEVER_RESTARTED = "The replicas did not return after all had been down, so their data was not checked."
 _HIDDEN_BY_OUTAGE = (WRITES_KEPT, DELETES_KEPT, READS_CURRENT)
-_FAILS_IN_CRASH = "A power loss includes a crash, under which the guarantee was violated. Fix that finding first."
-_FAILS_WITHOUT_FAULT = "The guarantee was violated even without a fault. Fix that finding first."
+_FAILS_IN_CRASH = (
+    "A power loss includes a crash, under which the guarantee was violated. That finding hides other causes."
+)
+_FAILS_WITHOUT_FAULT = "The guarantee was violated even without a fault. That finding hides other causes."
 _NO_REASON = "Version 0.4.0 recorded no reason. Run again."
 
 

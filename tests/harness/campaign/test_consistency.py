@@ -61,7 +61,7 @@ def test_other_workloads_are_replaced_or_rejected(load):
 
 def test_the_line_is_suggested_only_if_it_would_help(load):
     assert suggest_eventual_consistency(load(), ["stale read"]) == snapshot(
-        "If store may return stale reads, add the line `consistency: eventual` to its description. They are then only measured, and lost data is still a violation."
+        "If store may return stale reads, add the line `consistency: eventual` to its description. They are then only measured, and lost data is still a violation. If the system has an option for consistent reads, you can also test it with that option."
     )
     assert suggest_eventual_consistency(load(), ["lost write"]) is None
     assert suggest_eventual_consistency(load(replicas=1), ["stale read"]) is None

@@ -59,6 +59,17 @@ W2, W1 = at(1, "write", 2, None, 1, 2), at(2, "write", 1, None, 3, 4)
 ADD = at(1, "add", 5, None, 1, 2)
 
 ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
+    "a missing value": (
+        Register(),
+        [W1, at(3, "read", None, None, 5, 6), at(4, "read", None, 1, 7, 8)],
+        "stale read",
+        2,
+        snapshot(
+            "A read found no value, although one had already been written.\n"
+            "p2's write of 1 (n2) was acknowledged at 4.000 s.\n"
+            "p3 read null (n3) between 5.000 s and 6.000 s."
+        ),
+    ),
     "repeated values": (
         Register(),
         [at(5, "write", 2, None, 0, 0.5), W2, W1, at(3, "read", None, 2, 5, 6)],

@@ -243,7 +243,7 @@ def test_the_summary_says_what_was_tried_or_why_nothing_was():
     record(search, ALL, tried=[C])
     record(search, ALL, FAILED, system=1)
     assert describe_points(search, 2 * [plan_of()], 0) == snapshot(
-        "Replicas in store were killed at 2 of the 3 points that were seen."
+        "Replicas in store were killed at 2 of the 3 crash points that were seen."
     )
     assert describe_points(search, 2 * [plan_of()], 1) == snapshot(
         "No crash point was tried in store: n1 did not start"
@@ -255,7 +255,9 @@ def test_a_system_keeps_its_points_when_its_runs_have_ended():
     record(search, ALONE, tried=[A])
     only(state, None)
     assert search.has_points(0)
-    assert describe_points(search, [plan_of()], 0) == snapshot("Replicas were killed at the only point that was seen.")
+    assert describe_points(search, [plan_of()], 0) == snapshot(
+        "Replicas were killed at the only crash point that was seen."
+    )
 
 
 def test_missed_points_are_preferred_after_five_runs():

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict, replace
+
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.cli.output.real_progress import describe_finding
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER, RESULTS_CORRECT, WRITES_KEPT
 from rashomon.harness.crash_points import HeldCall
+from rashomon.harness.explore.real.choice import Stage
 from rashomon.harness.explore.real.state import (
     EarlierFinding,
     RealFinding,
@@ -19,6 +23,7 @@ from rashomon.harness.explore.real.state import (
     Version,
 )
 from rashomon.harness.outcome import ExecutedRun
+from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.run_result import Damage
 from tests.support.search_runs import choice_of
 
@@ -203,3 +208,18 @@ def test_a_pending_earlier_finding_is_a_violation_of_its_system():
     tally = state.tally(1)
     assert (tally.verdict, tally.anomalies) == ("violation", ["lost write"])
     assert tally.reason == "earlier finding 5: It was lost."
+
+
+def test_a_run_with_one_of_the_fault_patterns_is_not_hidden():
+    choice = replace(CHOICE, stages=[Stage("all are restarted", 5), Stage("the leader is killed", 11)])
+    assert finding(choice=choice, reduction=Reduction(tried=1)).reproduction == snapshot(
+        "1 run with only one of its fault patterns did not reproduce it; the whole run has not been repeated yet"
+    )
+
+
+def test_a_title_separates_the_anomalies_of_other_runs(tmp_path):
+    damage = asdict(Damage(guarantee=READS_CURRENT, anomaly="stale read", faults=[]))
+    result = parse_results(tmp_path, {"headline_detail": "n1 restarted", "guarantees": {"damage": [damage]}})
+    assert describe_finding(finding("stale read", "order reversed"), result) == snapshot(
+        "stale read: n1 restarted (other runs also showed: order reversed)"
+    )

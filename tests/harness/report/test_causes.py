@@ -383,3 +383,15 @@ def test_an_acknowledgment_by_a_former_leader_names_its_successor(run):
     run.leaders.append((3000, "n2"))
     run.read(4500, "n2", OLD)
     assert run.lines()[0] == f"{EARLY}, and after n2 had replaced it as the leader"
+
+
+@pytest.mark.parametrize(("written_ms", "is_temporary"), [(4000, True), (8200, False)])
+def test_a_stale_read_is_temporary_if_its_replica_shows_an_earlier_write_again(run, written_ms, is_temporary):
+    run.replicated_write(3000, NEW)
+    run.replicated_write(written_ms, NEW + 5)
+    run.fault("kill", 5000, 5500, "n1", "n2", "n3")
+    run.read(8000, "n1", OLD)
+    run.read(8500, "n1", NEW + 5)
+    lines = run.lines()
+    assert (lines[0] == "n1 restarted, and temporarily answered from an older state") == is_temporary
+    assert lines[-1].endswith("That was temporary: n1 returned the write or a newer value at 8.510 s.") == is_temporary

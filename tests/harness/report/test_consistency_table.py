@@ -225,7 +225,7 @@ def test_data_that_a_failed_start_has_hidden_is_not_explained_by_a_run_with_fewe
     failed_start = damaged("replica crashed", guarantee=RECOVERY, were_all_down=True, cause="failed start: no snapshot")
     reasons = table_of(failed_start, missed("all replicas down")).reasons
     assert [reason.text for reason in reasons if WRITES in reason.cells] == snapshot(
-        ["The replicas did not return after all had been down, so their data was not checked. Fix that finding first."]
+        ["The replicas did not return after all had been down, so their data was not checked."]
     )
 
 

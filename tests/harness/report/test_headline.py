@@ -322,3 +322,19 @@ def test_the_worst_finding_comes_first_even_behind_many_milder_ones(tmp_path):
     assert [finding.number for finding in causes.findings[:3]] == [62, 0, 1]
     assert headline(result, causes).text == "A write was lost"
     assert 'id="proof-62"' in report_page(run)[0]
+
+
+def test_a_failed_start_names_the_replicas_with_the_same_error_and_counts_files():
+    error = "exit code 1; last output: the node ID is invalid"
+    crash = Finding("liveness", "replica crashed", f"n1 crashed.\nAt 3 s, n1 crashed: {error}.")
+    kill = RecordedInjection(1, "kill", 1, targets=["n1", "n2", "n3", "n4"], healing="failed", healing_detail=error)
+    kill.measurements = [{"replica": "n1", "file": f"data/{number}.db", "lost_bytes": 9} for number in range(4)]
+    errors = {"n1": error, "n2": error, "n3": error, "n4": "exit code 1; last output: the port is in use"}
+    history = [
+        {"f": "died", "time": 5, "value": f"{name} exited unexpectedly: {text}", "replicas": [name]}
+        for name, text in errors.items()
+    ]
+    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill], history)
+    explanation = check.findings[0].explanation
+    assert explanation.cause == "n1 could not start again after kill #1, and n2 and n3 failed with the same error"
+    assert explanation.facts[0].endswith("that were not synced, and unsynced bytes of 1 more file.")

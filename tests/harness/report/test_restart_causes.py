@@ -123,6 +123,7 @@ def test_a_restart_is_not_blamed_if_the_replica_has_kept_the_write(delivery, cau
         run.append(8600, "n1", "n3", NEW, KEY)
     else:
         run.read(8600, "n1", NEW, KEY)
+        cause = cause.replace(RESTARTED, "n1 restarted, and temporarily answered from an older state")
     assert run.lines()[0] == cause
 
 

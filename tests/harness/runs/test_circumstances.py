@@ -63,7 +63,7 @@ def test_a_power_loss_records_the_states_of_files_and_unsynced_renames():
     run.heal()
     table = table_of(finished(run).guarantees())
     assert cell_of(table, "power loss").thin.startswith(
-        "only 1 write read back, 1 unsynced rename (n1/data) not undone"
+        "only 1 write read back, a real power loss could undo the unsynced rename of n1/data, but the simulated one did not"
     )
     assert table.never_met[2:] == (
         "No power loss left a tail of zeros in a file or a torn append.",
@@ -129,8 +129,21 @@ def test_a_finding_withdraws_held_under_the_faults_that_include_its_own(guarante
         ("power loss", {"idle_seconds": 2.5}, "no write in the 2.5 s before"),
         ("power loss", {"idle_seconds": 0.1}, ""),
         ("restart", {"idle_seconds": 2.5}, ""),
-        ("power loss", {"renamed_files": ["n1/data"]}, "1 unsynced rename (n1/data) not undone"),
-        ("restart", {"failed_exits": 1}, "no shutdown without an error"),
+        (
+            "power loss",
+            {"renamed_files": ["n1/data"]},
+            "a real power loss could undo the unsynced rename of n1/data, but the simulated one did not",
+        ),
+        (
+            "power loss",
+            {"renamed_files": ["a", "b"]},
+            "a real power loss could undo the unsynced rename of a and 1 more file, but the simulated one did not",
+        ),
+        (
+            "restart",
+            {"failed_exits": 1},
+            "the replicas exited with an error code whenever they were asked to stop, so a clean shutdown was not tested",
+        ),
         ("restart", {"failed_exits": 1, "events": [CLEAN_EXIT]}, ""),
         ("restart", {"spared_replica": True}, "never all replicas at once"),
         ("disk", {"fault_names": ["disk-slow"]}, "no disk error"),

@@ -307,6 +307,9 @@ class RealFinding(BaseModel):
         """A phrase that says how often the finding has recurred, and whether its step is known."""
         showed, tried = len(self.best.showed), self.best.tried
         phrase = f"reproduced in {showed} of {counted(tried, 'run')}" if tried else "not repeated yet"
+        if not tried and self.reduction.tried and self.best.choice.stages and not (self.isolation or self.points):
+            runs = counted(self.reduction.tried, "run")
+            phrase = f"{runs} with only one of its fault patterns did not reproduce it; the whole run has not been repeated yet"
         control = self.reduction.without_partial_writes
         if self.points and (self.best.choice.has_partial_writes or control == "shown"):
             phrase += f"; {_PHRASE_BY_CONTROL[control]}"

@@ -342,6 +342,8 @@ def _after_receipt(path: WritePath) -> PathCause | None:
             phrase = (
                 f"{source} had received the write, and lacked it after a power loss had discarded its unsynced writes"
             )
+        elif path.current_read and source == path.reader:
+            phrase = f"{source} restarted, and temporarily answered from an older state"
         return PathCause(phrase, path.describe_stops(others), kind=RESTART)
     pause = states.pause(source, holders[source], holders[source])
     if pause and not path.is_lost and source != path.origin and read_ns <= (pause.ended or read_ns) + JUST_RESUMED_NS:

@@ -18,7 +18,7 @@ from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.report.explanation.path_cause import FAILED_START, PLACE_MARK
 from rashomon.harness.systems.death import quoted_error
 from rashomon.harness.systems.log_text import readable
-from rashomon.harness.text import list_first
+from rashomon.harness.text import counted, list_names
 
 _MAX_LISTED = 3
 _MIN_MESSAGE_WORDS = 2
@@ -49,10 +49,10 @@ def explain_failed_starts(
             has_same_error = _without_digits(fault.healing_detail) in _without_digits(finding.sentence)
             has_same_cause = "" != _cause_kind(finding.sentence) == _cause_kind(fault.healing_detail)
             if replica in fault.targets and is_later and (has_same_error or has_same_cause):
-                return replace(finding, explanation=_explain(replica, fault, finding.sentence, faults))
+                return replace(finding, explanation=_explain(replica, fault, finding.sentence, faults, history))
         if finding.anomaly == CRASHED and (unfinished := _unfinished_restart(finding, faults, history)):
             replica = finding.sentence.partition(" ")[0]
-            return replace(finding, explanation=_explain(replica, unfinished, finding.sentence, faults))
+            return replace(finding, explanation=_explain(replica, unfinished, finding.sentence, faults, history))
         return finding
 
     # Another fault, such as a full disk or a wrong clock, may have kept the replica from starting.
@@ -130,7 +130,7 @@ def _has_survived_loss(replica: str, error: str, faults: Sequence[RecordedInject
 
 
 def _explain(
-    replica: str, fault: RecordedInjection, error: str, faults: Sequence[RecordedInjection]
+    replica: str, fault: RecordedInjection, error: str, faults: Sequence[RecordedInjection], history: Iterable[Event]
 ) -> MessageExplanation:
     facts = [fault.held.describe_as_last()] if fault.held else []
     event = "a crash" if fault.held else f"{fault.fault} #{fault.number}"
@@ -141,13 +141,20 @@ def _explain(
     elif lost := _lost_files(replica, fault):
         named = [(name, count) for name, count in lost if _names(error, name)]
         amounts = [f"{count:,} bytes of {name}" for name, count in named or lost]
-        loss = f"{replica} lost {list_first(amounts, _MAX_LISTED)} that were not synced"
+        loss = f"{replica} lost {', '.join(amounts[:_MAX_LISTED])} that were not synced"
+        if more := len(amounts[_MAX_LISTED:]):
+            loss += f", and unsynced bytes of {counted(more, 'more file')}"
         if named and not _has_survived_loss(replica, error, faults):
             effect = "discarded its unsynced writes"
         facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error
     if effect and _survived_kills(replica, faults):
         cause = f"{replica} could not start after a power loss had {effect}"
-    return MessageExplanation("", [], [], cause, facts, cause_kind=_cause_kind(error))
+    kind = _cause_kind(error)
+    exits = (event for event in history if event.get("f") == "died" and event["time"] >= (fault.healing_at or 0))
+    failed = {name for event in exits if _cause_kind(str(event["value"])) == kind for name in event.get("replicas", ())}
+    if kind and (others := [name for name in fault.targets if name in failed and name != replica]):
+        cause += f", and {list_names(others)} failed with the same error"
+    return MessageExplanation("", [], [], cause, facts, cause_kind=kind)
 
 
 def _cause_kind(sentence: str) -> str:

@@ -16,6 +16,7 @@ from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 from rashomon.harness.report.explanation.diagnosis import find_cause
 from rashomon.harness.report.explanation.path_cause import RESTART, PathCause
+from rashomon.harness.report.explanation.proof_messages import end_ns
 from rashomon.harness.report.explanation.stored_value import describe_stored_value
 from rashomon.harness.report.explanation.traffic import SentMessage, seconds
 from rashomon.harness.report.explanation.write_path import WritePath, name_replicas
@@ -31,6 +32,10 @@ def explain_missed_write(path: WritePath) -> MessageExplanation:
     files = describe_stored_value(path) if path.is_lost or cause.kind == RESTART else ""
     events = " ".join(filter(None, [_describe_disks(path), changes, files]))
     facts = [_describe_write(path), route, events, _describe_read(path)]
+    if later := path.current_read:
+        facts[-1] += (
+            f" That was temporary: {later.replica} returned the write or a newer value at {seconds(end_ns(later))}."
+        )
     shown = [*(path.value.for_results(message, path.run.excerpts) for message in messages), *cause.messages]
     shown.sort(key=lambda message: message.time)
     return MessageExplanation("", shown, [], cause.phrase, list(filter(None, facts)), cause_kind=cause.kind)

@@ -118,6 +118,11 @@ class WritePath:
         """The operations that showed the write before the read."""
         return self.run.values.reads_of(self.missed.tracer, self.read.call_ns)
 
+    @cached_property
+    def current_read(self) -> HistoryOperation | None:
+        """The later read which proves that the reader missed the write only temporarily."""
+        return None if self.is_gone else self.run.values.next_current_read(self.missed)
+
     def lacks(self, node: str, last_ns: float) -> bool:
         """Return whether a node had certainly not received the write by a time."""
         last_ns += self.run.uncertainty_ns

@@ -70,6 +70,20 @@ class WrittenValues:
         later = (change.call_ns for change in changes if end_ns(change) > write.call_ns)
         return next(later, float("inf")) if write.f in SETS_VALUE else float("inf")
 
+    def next_current_read(self, missed: MissedWrite) -> HistoryOperation | None:
+        """Return the first later read at the observer's replica that shows the missed write, or a successor of it.
+
+        A successor must precede the observer, because a later write would replace a lost value as well.
+        """
+        stale = missed.observer
+        operations = [operation for operation in self._operations_by_key[stale.key] if operation.type == "ok"]
+        writes = (write for write in operations if write.f in SETS_VALUE and write.call_ns > end_ns(missed.witness))
+        current = {missed.tracer, *(self.tracer_of(write) for write in writes if end_ns(write) < stale.call_ns)}
+        reads = (read for read in operations if read.f in READS and read.replica == stale.replica)
+        return next(
+            (read for read in reads if read.call_ns >= end_ns(stale) and current & {*tracers_in(read.result)}), None
+        )
+
     def tracer_of(self, write: HistoryOperation) -> str | None:
         return self._tracer_by_index.get(write.index)
 

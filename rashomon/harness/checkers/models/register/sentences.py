@@ -369,6 +369,8 @@ class _Explainer:
         return of_append if self.original(operation).f == "append" else of_cas
 
     def _stale_headline(self, late: HistoryOperation) -> str:
+        if late.f != "cas" and _seen_json(late) is None:
+            return "A read found no value, although one had already been written."
         return f"{self._kind(late)} a value that had already been overwritten."
 
     def _writers_in_history(self, value: Hashable) -> list[HistoryOperation]:
