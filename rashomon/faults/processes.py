@@ -62,10 +62,8 @@ class ProcessFault(Fault):
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
         evidence = measure_running(context, injection).evidence("{} replicas are up and responding")
-        if not evidence.effective and _is_at_crash_point(context):
-            states = in_parallel(context.cluster.state, injection.targets)
-            if all(state == "up" for state in states):
-                return Evidence(True, STILL_STARTING)
+        if not evidence.effective and _is_at_crash_point(context) and _are_up(context, injection):
+            return Evidence(True, STILL_STARTING)
         return evidence
 
     def _measure(self, context: FaultContext, injection: Injection, state: str, silent: bool) -> Measurements:
@@ -247,6 +245,13 @@ class Pause(ProcessFault):
             "{} replicas are paused and not responding"
         )
 
+    def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
+        """A replica may restart its server when it resumes, as a deposed primary does. The final reads wait for that."""
+        evidence = super().verify_healed(context, injection)
+        if evidence.effective is False and _are_up(context, injection):
+            return Evidence(True, "the targets have resumed, but do not respond yet", evidence.measurements)
+        return evidence
+
 
 class WipeOptions(TargetOptions):
     unnoticed: bool = Field(
@@ -321,6 +326,10 @@ class Wipe(ProcessFault):
     def finish_healing(self, context: FaultContext, injection: Injection) -> Iterator[float]:
         if context.cluster.changes_members and not self.options.unnoticed:
             yield from rejoin(context, injection.number, injection.targets)
+
+
+def _are_up(context: FaultContext, injection: Injection) -> bool:
+    return all(state == "up" for state in in_parallel(context.cluster.state, injection.targets))
 
 
 def _is_at_crash_point(context: FaultContext) -> bool:

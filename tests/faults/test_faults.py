@@ -360,6 +360,16 @@ def test_a_replica_that_does_not_respond_is_not_healed() -> None:
     assert trial.verify_healed().effective is False
 
 
+def test_a_pause_is_healed_once_the_replica_runs_again() -> None:
+    trial = Trial("pause", target="n2")
+    trial.inject()
+    trial.heal()
+    trial.cluster.silent.add("n2")
+    assert trial.verify_healed().effective is True
+    trial.cluster.states["n2"] = "paused"
+    assert trial.verify_healed().effective is False
+
+
 def test_a_partition_that_cuts_other_links_too_is_ineffective() -> None:
     trial = Trial("partition", shape="halves")
     trial.inject()
