@@ -64,7 +64,8 @@ class SystemAnalysis:
             yield (
                 "A power loss was simulated by discarding what the replica had written and not synced. Creating, renaming "
                 "and removing a file counted as durable at once, so a missing sync of a directory cannot be detected. "
-                "Only an append was ever left partly written, never an overwrite or a write to preallocated space."
+                "Only an append was ever left partly written, never an overwrite or a write to preallocated space. "
+                "Linux usually writes data back after about 30 seconds, so a finding may need a power loss before that."
             )
         if any(cell.state == "measured" for cell in cells):
             yield "The description allows some anomalies, such as stale reads, so their cells only say how bad they were."

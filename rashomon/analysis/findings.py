@@ -30,7 +30,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.systems.death import quoted_error
 from rashomon.harness.text import capitalize, counted, join_names, shorten
 
-_MAX_LISTED_FAULTS = 5
+_MAX_LISTED_FAULTS = 10
 _MAX_EVENTS_FOR_CONTEXT = 200_000
 _MAX_ERROR_LENGTH = 160
 _EXPECTATION_BY_GUARANTEE = {
@@ -274,5 +274,6 @@ def _describe_fault(fault: RecordedInjection) -> str:
     else:
         action = f"inject `{fault.fault}: {fault.description}`" + (f", aimed at {targets}" if targets else "")
     position = f", {fault.held.position}" if fault.held else ""
-    end = f", which ends at {fault.healing_at / 1e9:.1f} s" if fault.healing_at is not None else ""
+    ending = "and the restart follows" if kind_of_injection(fault) in (CRASH, POWER_LOSS) else "which ends"
+    end = f", {ending} at {fault.healing_at / 1e9:.1f} s" if fault.healing_at is not None else ""
     return f"At {fault.began / 1e9:.1f} s, {action}{position}. This is {fault.fault} #{fault.number}{end}."

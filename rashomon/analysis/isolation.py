@@ -19,6 +19,7 @@ from rashomon.harness.checkers.isolation.sql_runs import PARTS, AnomalySummary, 
 from rashomon.harness.explore.real.state import Run
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.sql_levels import SQL_LEVELS, level_on_standby
+from rashomon.harness.report.cell_evidence import faults_in_plural
 from rashomon.harness.report.fault_kinds import NO_FAULT, faults_behind, in_order, kinds_of_injections
 from rashomon.harness.report.pictures.finding import FindingView, read_findings
 from rashomon.harness.report.run_directory import RunDirectory, read_results, read_run_directory
@@ -126,9 +127,11 @@ class LevelTable:
         cells = [self.cell(setting, kind) for kind in self.kinds]
         whole = LevelCell({model for cell in cells for model in cell.satisfied})
         whole.anomalies = [anomaly for cell in cells for anomaly in cell.anomalies]
+        kinds = in_order(kind for seen in whole.anomalies if not seen.is_allowed for kind in seen.kinds)
+        faults = "" if NO_FAULT in kinds else f" under {join_names(list(map(faults_in_plural, kinds)))}"
         lists = [
             f"{label}: {join_names(names)}"
-            for label, is_allowed in (("violation", False), ("allowed", True))
+            for label, is_allowed in ((f"violation{faults}", False), ("allowed", True))
             if (names := sorted({seen.name for seen in whole.anomalies if seen.is_allowed == is_allowed}))
         ]
         result = f"{join_names(whole.held)} held" if whole.held else "no level was confirmed"

@@ -67,7 +67,10 @@ def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterat
     yield SectionPart("Steps", " ".join(finding.crash_points), [step.replace("`", "") for step in steps])
     yield SectionPart("Expected", finding.expected)
     facts = finding.proof.view.facts if finding.proof else ()
-    yield SectionPart("Observed", finding.damage, [*finding.observed, *facts, *finding.trace.splitlines()])
+    observed = (
+        [*facts, *finding.observed, *finding.trace.splitlines()] if finding.trace else [*finding.observed, *facts]
+    )
+    yield SectionPart("Observed", finding.damage, observed)
     yield SectionPart("Recurrence", finding.recurrence, [command] if command else [])
     if finding.design:
         yield SectionPart("By design?", finding.design)

@@ -130,6 +130,8 @@ def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
             opening = ""
     if thin_cells := sum(bool(cell.thin) for cell in cells):
         yield f"The evidence for {thin_cells} of these results is thin."
+    if untried := len(system.setup.untried_patterns):
+        yield f"The search has not tried {counted(untried, 'further fault pattern')} yet."
     if open_cells := sum(cell.state in OPEN_STATES for cell in cells):
         combinations = f"{len(cells)} combinations of a guarantee and a kind of fault"
         yield capitalize(f"{opening}the search has no result for {open_cells} of the {combinations}.")

@@ -180,8 +180,16 @@ def _without(data: Any, keys: Sequence[str]) -> Any:
 
 def _start_lines(data: Mapping[str, Any]) -> str:
     if lines := data.get("start"):
-        return "\n".join(line["run"] if isinstance(line, dict) else line for line in lines)
+        return "\n".join(map(_as_typed, lines))
     return _as_yaml({key: data[key] for key in _SCRIPT_KEYS if key in data})
+
+
+def _as_typed(line: str | Mapping[str, Any]) -> str:
+    """Return a start line as it is typed in a shell, where a server has to run in the background."""
+    if isinstance(line, str):
+        return line
+    command = line["run"].rstrip()
+    return f"{command} &" if line.get("ports") and not command.endswith("&") else command
 
 
 def _client_lines(data: Mapping[str, Any]) -> Iterator[str]:
