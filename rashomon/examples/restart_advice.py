@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import shlex
-import shutil
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,6 +19,10 @@ _FOUNDING_WORD = re.compile("init|bootstrap|new|create|format|first")
 _NUMBER = re.compile(r"(?<!\d)\d+(?!\d)")
 _GALERA_OPTION = re.compile(r"\s+--wsrep[-_]new[-_]cluster\b")
 _GALERA_SERVER = re.compile(r"(?P<program>.*(?:mariadbd|mysqld))\s+(?P<arguments>-[^;&|<>#\n]*)", re.DOTALL)
+_GALERA_RECOVERY = (
+    "--wsrep-recover --disable-log-error 2>&1 | sed -n 's/.*Recovered position: */--wsrep-start-position=/p'"
+)
+"""The script `galera_recovery` does the same, but silently skips the recovery if it gets an option such as `--datadir`."""
 _STEM_LENGTH = 4
 
 
@@ -122,7 +125,6 @@ def _for_galera(line_by_replica: Mapping[str, str], directories: Mapping[str, Pa
     """Return the procedure of Galera's manual: recover the position, and bootstrap only the replica that has left last."""
     if not any(map(_GALERA_OPTION.search, line_by_replica.values())):
         return {}
-    recovery = ' $(galera_recovery "$@")' if shutil.which("galera_recovery") else ""
     result = {}
     for replica, line in line_by_replica.items():
         server = _GALERA_SERVER.fullmatch(_GALERA_OPTION.sub("", line))
@@ -130,7 +132,8 @@ def _for_galera(line_by_replica: Mapping[str, str], directories: Mapping[str, Pa
         if not (server and state):
             return {}
         bootstrap = f"$(grep -qs 'safe_to_bootstrap: 1' {state} && echo --wsrep-new-cluster)"
-        result[replica] = f'set -- {server["arguments"].strip()}; {server["program"]} "$@"{recovery} {bootstrap}'
+        start = f'{server["program"]} "$@"'
+        result[replica] = f"set -- {server['arguments'].strip()}; {start} $({start} {_GALERA_RECOVERY}) {bootstrap}"
     return result
 
 

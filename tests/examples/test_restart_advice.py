@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -43,6 +44,19 @@ def test_a_replica_that_exits_restarts_without_what_founds_the_cluster(
     replicas: list[str], expected: list[str]
 ) -> None:
     assert first_fix(replicas, ["kv status"], "error", True) == expected
+
+
+def test_a_member_of_galera_restarts_at_its_recovered_position(tmp_path) -> None:
+    server = tmp_path / "mysqld"
+    server.write_text(
+        '#!/bin/sh\ncase "$*" in\n'
+        "*--wsrep-recover*) echo '[Note] WSREP: Recovered position: c664-ee8a:2833' >&2 ;;\n"
+        '*) echo "$@" ;;\nesac\n'
+    )
+    server.chmod(0o755)
+    first, _ = first_fix([f"{server} --datadir=a --wsrep-new-cluster", f"{server} --datadir=b"], [], "error", True)
+    started = subprocess.check_output(["sh", "-c", first.removeprefix("restart n1: ")], cwd=tmp_path, text=True)
+    assert started == "--datadir=a --wsrep-start-position=c664-ee8a:2833\n"
 
 
 def test_every_member_of_galera_bootstraps_only_if_that_is_safe() -> None:

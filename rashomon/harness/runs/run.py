@@ -42,6 +42,7 @@ from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.files import locked
 from rashomon.harness.history.events import HistoryWriter, SavedHistory
 from rashomon.harness.history.validate import validate
+from rashomon.harness.report.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.report.explanation.findings import explain_findings, explain_with_recording
 from rashomon.harness.report.explanation.recorded_findings import RecordedCluster
 from rashomon.harness.report.explanation.request_steps import name_confirmed_step
@@ -292,6 +293,8 @@ class _Run:
                 record.checks = explain_findings(record.checks, record.saved_history(), stream_steps(self.directory))
             elif record.recording or record.why_not_recorded:
                 record.checks = explain_with_recording(record.checks, record.saved_history(), self._recorded_cluster())
+            elif not self.spec.cluster_kind.is_simulated:
+                record.checks = explain_failed_starts(record.checks, record.injections, record.saved_history())
             record.checks = with_crash_evidence(
                 record.checks, record.injections, record.restart_archive, self.directory
             )

@@ -68,6 +68,17 @@ def test_a_short_search_tells_the_primary_from_its_standby(trial):
     assert {(event["replica"], event["server_role"]) for event in commits} == {("n1", "primary"), ("n2", "standby")}
 
 
+def test_a_failed_start_is_explained_although_no_traffic_is_recorded(trial):
+    server = {**LINES[2], "restart": "echo 'FATAL: the control file is damaged' >&2; exit 1"}
+    description = {"start": [*LINES[:2], server], "sql": {"url": URL}, "levels": LEVELS}
+    (trial.place / "store.yaml").write_text(json.dumps(description))
+    faults = {"crash": [{"kill": {"at_seconds": [1], "for_seconds": 0.5}}]}
+    campaign = {"systems": "store.yaml", "duration_seconds": 3, "recovery_seconds": 2, "faults": faults}
+    (trial.place / "short.yaml").write_text(json.dumps(campaign))
+    code, output = trial.run("run", "short.yaml")
+    assert code == 1 and "n1 could not start again after kill #1" in " ".join(output.split()), output
+
+
 def test_init_finds_the_ports_the_primary_and_the_promises(trial):
     code, output = init(trial, URL.replace("postgres@", "postgres:hunter2@"))
     text = (trial.place / "store.yaml").read_text()
