@@ -143,6 +143,8 @@ def _analyze(
         levels = table_of_levels(runs, directory)
         for latest in filter(None, (find_run(directory, run.folder) for run in reversed(runs) if levels and has_setup)):
             setup.version = with_logged_version(setup.version, latest)
+            if setup.version.number:
+                break
         systems.append(SystemAnalysis(setup, runs, tally, table, availability, own, patterns, levels))
     path = next(filter(None, (find_run(directory, run.folder) for run in reversed(state.runs))), None)
     return Analysis(directory, state, systems, findings, secrets, has_setup, read_results(path, []) if path else None)

@@ -25,9 +25,13 @@ def join_names(names: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
 
 
-def list_first(names: Sequence[str], limit: int) -> str:
-    """List at most `limit` names, and count the others: `n1, n2`, or `n1, n2, n3 and 20 more`."""
-    return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if len(names) > limit else "")
+def list_first(names: Sequence[str], limit: int, noun: str = "") -> str:
+    """List at most `limit` names, and count the others: `n1, n2`, `n1, n2 and 20 more`, or `wal and 2 more files`."""
+    listed = ", ".join(names[:limit])
+    others = len(names[limit:])
+    if not others:
+        return listed
+    return f"{listed} and {counted(others, f'more {noun}')}" if noun else f"{listed} and {others:,} more"
 
 
 def list_names(names: Sequence[str], limit: int = 5) -> str:

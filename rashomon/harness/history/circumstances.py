@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from rashomon.harness.text import counted
+from rashomon.harness.text import counted, list_first
 
 DEQUEUE: Final = "dequeue"
 ENQUEUE: Final = "enqueue"
@@ -101,8 +101,7 @@ class FaultCircumstances:
         return ENQUEUE in self.events and DEQUEUE not in self.events
 
     def describe_renames(self) -> str:
-        first, *others = self.renamed_files
-        files = f"{first} and {counted(len(others), 'more file')}" if others else first
+        files = list_first(self.renamed_files, 1, "file")
         return f"a real power loss could undo the unsynced rename of {files}, but the simulated one did not"
 
 

@@ -15,7 +15,7 @@ from rashomon.harness.history.crash_files import CrashFiles, FileValues
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.tracers import tracers_in
 from rashomon.harness.report.explanation.write_path import WritePath, name_replicas
-from rashomon.harness.text import counted
+from rashomon.harness.text import list_first
 
 _MIN_SURVIVORS = 2
 _MAX_LISTED = 2
@@ -105,5 +105,4 @@ def _name_files(files: Collection[tuple[str, FileValues]]) -> str:
     for node, file in files:
         nodes_by_name.setdefault(file.name or "another file", []).append(node)
     names = [f"{name} on {name_replicas(nodes)}" for name, nodes in nodes_by_name.items()]
-    more = len(names[_MAX_LISTED:])
-    return ", ".join(names[:_MAX_LISTED]) + (f" and {counted(more, 'more file')}" if more else "")
+    return list_first(names, _MAX_LISTED, "file")
