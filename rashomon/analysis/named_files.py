@@ -28,11 +28,15 @@ _HERE = re.compile(r"\$\{?(HERE|PWD)\}?/")
 _COMMENT = re.compile(r"(?:^|\s)(?:#|//|;).*|<!--[\s\S]*?-->|(?:^|\s)/\*[\s\S]*?\*/", re.MULTILINE)
 _HINT = re.compile(
     r"pass|pw|secret|token|cred|auth|cookie|crypt|salt|key|user|admin|login|account|acl|sasl|jaas|private|licen[cs]e|\w:\S+@"
-    r"|phrase|hmac|signature|community|hook",
+    r"|phrase|hmac|signature|community|hook|psk",
     re.IGNORECASE,
 )
 _HINT_IN_NAME = re.compile(rf"(?<![a-z])(?:{_HINT.pattern})", re.IGNORECASE)
 """Matches only at the beginning of a word, because a file is often named after a product such as Valkey."""
+_PASSWORD_OPTION = re.compile(
+    r"""(?<![\w-])-[aPpw](?:["',\s]|- )+(?:[A-Za-z]|\d{6})|(?:mysql|mariadb)[\s\S]*[\s"']-p\w"""
+)
+"""Matches a short option that may have a password, also in a list such as `["redis-cli", "-a", "word"]`."""
 _WORD = re.compile(r"""[^\s"'=:,;{}\[\]()<>]+""")
 _ORDINARY_PART = re.compile(r"[A-Za-z]*\d{0,5}|\d+[A-Za-z]{0,3}|\*")
 _SEPARATORS = re.compile(r"[._/$-]")
@@ -106,7 +110,7 @@ def _shown_or_withheld(name: str, content: str, description: str, is_in_project:
         return NamedFile(name, why_withheld="it is too long")
     values = _without_syntax(name, settings)
     numbered = (word for word in _NUMBERED_WORD.findall(values) if word not in description)
-    has_hint = _HINT_IN_NAME.search(name) or _HINT.search(values)
+    has_hint = _HINT_IN_NAME.search(name) or _HINT.search(values) or _PASSWORD_OPTION.search(values)
     if has_hint or any(map(_is_unusual, _WORD.findall(values))) or any(numbered):
         return NamedFile(name, why_withheld="it may contain a credential")
     return NamedFile(name, settings)

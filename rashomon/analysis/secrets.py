@@ -25,7 +25,7 @@ _MIN_LENGTH = 3
 """A shorter secret is hidden only in its place."""
 _SECRET_NAME = re.compile(
     r"passw|phrase|passcode|pass(?![a-z])|(?<![a-z])pw(?![a-z])|pwd|secret|token|credential|auth(?!or$)|cookie|encrypt"
-    r"|hmac|signature|(?<![a-z])sig$|community|salt|(?<![a-z])pin$|\w[_.-]key$|(?:api|access|master|private|shared|admin|license)key",
+    r"|hmac|signature|(?<![a-z])sig$|community|salt|psk|(?<![a-z])pin$|\w[_.-]key$|(?:api|access|master|private|shared|admin|license)key",
     re.IGNORECASE,
 )
 _NAME_OF_PATH = re.compile(r"(?i:file|path|dir)$|^(OLD)?PWD$")
@@ -70,11 +70,11 @@ _OPERAND = re.compile(
     r"(?i:add|by|create|enable|is|set|with)|-[\w-]*|\d{1,3}|[<>~+&]\W.*|[<>]|[./~$].*/.*|\w+://\S+|[\w.]+:\d+"
 )
 _CALL = re.compile(r"(?i)(?:auth|passw|login)\w*\(([^()]*)\)")
-_SHORT_FLAG = re.compile(rf"(?<!\S)-[aPpw][ \t]+(?!-){_VALUE}")
-_ATTACHED_PASSWORD = re.compile(r"""\b(?:mysql|mariadb).*? -p["']?([^\s"']+)""")
+_SHORT_FLAG = re.compile(rf"""(?<![^\s"'])-[aPpw]["',]*[ \t]+(?!["']?-){_VALUE}""")
+_ATTACHED_PASSWORD = re.compile(r"""\b(?:mysql|mariadb).*?[ "']-p(?!["'],)["']?([^\s"']+)""")
 _LITERAL_KEY = re.compile(r"""(?:[?&]key=|(?<!\S)--key[ =]|\bKEY=)["']?([\w+=-]{6,})(?![^\s&"'])""")
 """Matches a key that is no placeholder and no file. In a log, such a key is usually one of the workload."""
-_FILE_COMMAND = re.compile(r"\b(mkdir|cp|rsync|tee|ls|set|grep|mktemp|test|read)\b|\[ ")
+_FILE_COMMAND = re.compile(r"\b(mkdir|cp|rsync|tee|ls|set|grep|mktemp|test(?!:)|read)\b|\[ ")
 _ECHOED = re.compile(
     rf"\b(?:echo|printf)(?: -n| '%s')? +{_VALUE}(?=[^\n]*[|>][^\n]*(?i:pass|pw|secret|token|key|cookie))"
 )

@@ -50,6 +50,9 @@ _VARIABLE = re.compile(r"(?!PATH=|HOME=|LD_)[A-Z_][A-Z\d_]*=(?:[^/$]|(?<=:)//)*"
 _UNNAMED_BUILD = re.compile(r"\b(?:cargo run(?: --release| -[rq]| --quiet)* --|go run (?:\.|main\.go)) ")
 """Matches the start of a project's only program, which is the client if an operation follows."""
 _CONTAINER = re.compile(r"(?:docker|podman).* (?:exec|run)(?: (?:-[euw] \S+|-\S+))* ([\w.-]+)")
+_LOGIN = re.compile(r"[\w.@-]+:(?!//|\d{2,5}(?:[/,]|$)).+")
+"""Matches `user:password`, but no address, which another program may take after `-u`."""
+_BEARER_TOKEN = re.compile(r"\b(?:Bearer|Basic) +([\w.~+/=-]+)$")
 _UNIX_SOCKET = re.compile(r"(?:^|=)unixs?:|\.sock(?:et)?$")
 _OPTIONAL_ARGUMENT = re.compile(r"\[[A-Za-z-][\w .=|<>-]*\](?:\.\.\.)?")
 
@@ -278,8 +281,10 @@ class CommandReader:
     def _example_of(self, number: int, call: _Call, program: Sequence[str]) -> CommandExample:
         """Return a call with placeholders for its server. Raises `LeftOut`."""
         words = [*call.variables, *call.arguments]
-        self._find_named_credentials(number, words)
-        for password in passwords_in_short_options(program[-1], call.arguments):
+        passwords = list(passwords_in_short_options(program[-1], call.arguments))
+        # In `-pMySecret database`, the password is not the name of an option.
+        self._find_named_credentials(number, [word[:2] if word[2:] in passwords else word for word in words])
+        for password in passwords:
             self._add_credential(number, "password", password)
         if any(map(_UNIX_SOCKET.search, words)):
             raise LeftOut("it names a Unix socket, which may lead to your own server")
@@ -332,12 +337,14 @@ class CommandReader:
                 value = following
             if CREDENTIAL.search(name) and value and " " not in name:
                 self._add_credential(number, name, value)
-            elif name == "user" and ":" in value:
+            elif (name == "user" and ":" in value) or (name == "u" and _LOGIN.fullmatch(value)):
                 self._add_credential(number, "password", value.partition(":")[2])
             elif equals and " " in value:  # as in "host=localhost password=..."
                 self._find_named_credentials(number, value.split()[1:])
             for password in PASSWORD_IN_URL.findall(word):
                 self._add_credential(number, "password", password)
+            for token in _BEARER_TOKEN.findall(word):
+                self._add_credential(number, "token", token)
 
     def _add_credential(self, number: int, name: str, value: str) -> None:
         if "{key}" in value or "{value}" in value:

@@ -25,7 +25,8 @@ CLUSTER_PARTS = re.compile(
 COMMAND_FIELDS = ("op", "operation", "action", "cmd", "command", "method", "type")
 """The fields and options whose value may be a verb."""
 CREDENTIAL = re.compile(
-    r"(?i)auth(?!or(?!iz))|cookie|token|jwt|pass(w|$)|._pwd|^pwd$|secret|credential|(api|access|admin|master)[-_]?key"
+    r"(?i)auth(?!or(?!iz))|cookie|token|jwt|pass(w|phrase|$)|._pwd|^pwd?$|secret|cred(ential|s$)"
+    r"|(api|access|admin|master)[-_]?key"
 )
 """Matches the name of a header, a parameter or a variable with a credential."""
 

@@ -56,7 +56,16 @@ def test_the_files_on_the_page_load_again(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "value", ["swordfish", "${APP_PASSWORD:-swordfish}", "${APP_PASSWORD}\n      PGPASSWORD: swordfish"]
+    "value",
+    [
+        "swordfish",
+        "${APP_PASSWORD:-swordfish}",
+        "${APP_PASSWORD}\n      PGPASSWORD: swordfish",
+        "${APP_PASSWORD}\n      psk: swordfish",
+        "${APP_PASSWORD}\n      test: redis-cli -a swordfish ping",
+        """${APP_PASSWORD}\n      CHECK: '["CMD", "redis-cli", "-a", "swordfish", "ping"]'""",
+        """${APP_PASSWORD}\n      CHECK: '["CMD", "mysql", "-uroot", "-pswordfish"]'""",
+    ],
 )
 def test_a_password_in_the_compose_file_is_hidden(tmp_path, value):
     setup, secrets = describe(tmp_path, COMPOSE.replace("${APP_PASSWORD}", value))

@@ -133,6 +133,11 @@ def test_a_wrong_line_is_named(text, message):
         "kv --user bob:hunter2",
         "kv -P8001 -u bob -phunter2",
         "kv -u bob -p hunter2",
+        "kv -u bob:hunter2",
+        "kv -u localhost:8001 --passphrase hunter2",
+        "kv -u http://localhost:8001 --pw hunter2",
+        "kv -pw hunter2",
+        "kv -H 'Authorization: Bearer hunter2'",
         "kv --no-auth-warning --password hunter2",
         "kv\nsession: AUTH bob hunter2",
     ],
@@ -143,6 +148,12 @@ def test_only_the_password_becomes_a_variable(start):
     assert [credential.value for credential in found.credentials.known] == ["hunter2"]
     write = LabelledLines(found.usable).first_writes[0].operation
     assert "hunter2" not in str(found.credentials.as_variables(write, is_command=True))
+
+
+def test_a_password_is_not_taken_for_the_name_of_an_option():
+    text = "write: kv -pMySecret99 appdata put {key} {value}\nread: kv -pMySecret99 appdata get {key}"
+    found = read_labelled(text, Path("lines.txt"), "kv", lambda host: False)
+    assert [(known.variable, known.value) for known in found.credentials.known] == [("PASSWORD", "MySecret99")]
 
 
 @pytest.mark.parametrize(
