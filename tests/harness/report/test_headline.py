@@ -105,10 +105,14 @@ def test_a_crash_is_a_failed_start_if_the_restarted_replica_has_never_listened(e
     assert (check.findings[0].explanation is not None) == is_failed_start
 
 
-@pytest.mark.parametrize(("has_served", "cause"), [(False, "n1 could not start again after kill #1"), (True, None)])
-def test_a_crash_is_a_failed_start_if_the_replica_was_down_after_its_restart(has_served, cause):
+@pytest.mark.parametrize(
+    ("state", "has_served", "cause"),
+    [("down", False, "n1 could not start again after kill #1"), ("down", True, None), ("up", False, None)],
+)
+def test_a_crash_is_a_failed_start_if_the_replica_was_down_after_its_restart(state, has_served, cause):
     crash = Finding("liveness", "replica crashed", "n1 crashed.\nAt 3 s, n1 crashed: exit code 1.", prefix_end=30)
     kill = RecordedInjection(1, "kill", 1, healed_at=10, targets=["n1"], healing="ineffective")
+    kill.healing_measurements = [{"replica": "n1", "state": state, "answers": False}]
     history = [{"type": "ok", "process": 0, "replica": "n1", "time": 20}] * has_served
     (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill], history)
     explanation = check.findings[0].explanation
@@ -338,3 +342,7 @@ def test_a_failed_start_names_the_replicas_with_the_same_error_and_counts_files(
     explanation = check.findings[0].explanation
     assert explanation.cause == "n1 could not start again after kill #1, and n2 and n3 failed with the same error"
     assert explanation.facts[0].endswith("that were not synced, and unsynced bytes of 1 more file.")
+
+    served = {"type": "ok", "process": 0, "replica": "n3", "time": 4}
+    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill], [served, *history])
+    assert check.findings[0].explanation.cause.endswith("and n2 failed with the same error")

@@ -78,7 +78,8 @@ def _unfinished_restart(
         if event.get("replica") == replica and event["type"] != "invoke" and isinstance(event["process"], int)
         if restarted_at < event["time"] < crashed_at
     ]
-    is_known = errors or (is_down and len(earlier[-1].targets) == 1)
+    states = [row.get("state") for row in earlier[-1].healing_measurements if row.get("replica") == replica]
+    is_known = errors or (is_down and "down" in states)
     return earlier[-1] if is_known and all(OperationError.parse(error).while_connecting for error in errors) else None
 
 
@@ -150,11 +151,24 @@ def _explain(
     if effect and _survived_kills(replica, faults):
         cause = f"{replica} could not start after a power loss had {effect}"
     kind = _cause_kind(error)
-    exits = (event for event in history if event.get("f") == "died" and event["time"] >= (fault.healing_at or 0))
-    failed = {name for event in exits if _cause_kind(str(event["value"])) == kind for name in event.get("replicas", ())}
+    failed = _exited_before_serving(kind, fault.healing_at or 0, history)
     if kind and (others := [name for name in fault.targets if name in failed and name != replica]):
         cause += f", and {list_names(others)} failed with the same error"
     return MessageExplanation("", [], [], cause, facts, cause_kind=kind)
+
+
+def _exited_before_serving(kind: str, since: int, history: Iterable[Event]) -> set[str]:
+    """Return the replicas that exited with this kind of error after `since`, without having served a client."""
+    serving: set[str | None] = set()
+    failed: set[str] = set()
+    for event in history:
+        if event["time"] < since:
+            continue
+        if event.get("type") == "ok":
+            serving.add(event.get("replica"))
+        elif event.get("f") == "died" and _cause_kind(str(event["value"])) == kind:
+            failed.update(set(event.get("replicas", ())) - serving)
+    return failed
 
 
 def _cause_kind(sentence: str) -> str:
