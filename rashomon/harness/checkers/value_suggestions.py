@@ -24,6 +24,7 @@ from rashomon.harness.history.values import show
 from rashomon.harness.text import counted
 
 _Check = Callable[[PairedOperations], CheckResult]
+_ERROR_PREFIX = re.compile(r"^\W*error\W+(?=\w)", re.IGNORECASE)
 _NOT_FOUND = re.compile(r"not.?found|not.?exist|no.?such|missing|empty(?!.?(reply|response))|\b404\b", re.IGNORECASE)
 
 
@@ -125,4 +126,4 @@ def _failures_as_null(record: PairedOperations, check: _Check) -> str | None:
 def _may_have_found_nothing(failure: HistoryOperation) -> bool:
     if failure.f in RETURNS_VALUE and _NOT_FOUND.search(failure.error or ""):
         return True
-    return failure.f in TAKES_ELEMENT and not is_error_result(failure.error)
+    return failure.f in TAKES_ELEMENT and not is_error_result(_ERROR_PREFIX.sub("", failure.error or ""))

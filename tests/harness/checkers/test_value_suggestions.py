@@ -93,6 +93,12 @@ def test_other_failed_dequeues_get_a_warning_if_they_could_hide_a_loss(
         (["enqueue,EMPTY", "dequeue,,EMPTY", "dequeue"], "valid", ""),
         (["enqueue,1", "dequeue,,1", "dequeue,,1"], "violation", "delivery: at-least-once"),
         (["write,1", "read,,1", "read,,,fail,not found"], "valid", "stands for a missing key"),
+        (
+            ["enqueue,1", "dequeue,,1", "enqueue,2", "dequeue,,,fail,Error: nothing to dequeue"],
+            "valid",
+            "stands for an empty queue",
+        ),
+        (["enqueue,1", "dequeue,,1", "enqueue,2", "dequeue,,,fail,error: connection refused"], "valid", ""),
         (["put,a,OK", "delete,,1", "get"], "valid", ""),
         (["put,a,OK", "delete,,0"], "violation", ""),
         (["put,a,0", "delete,,0", "get"], "valid", ""),
