@@ -8,7 +8,10 @@ _TYPOGRAPHY = str.maketrans("\u2018\u201a\u201c\u201d\u201e\u00a0\u202f", '\'\'"
 _CLOSING_QUOTE = re.compile(r"(?<![^\W\d])\u2019|\u2019(?![^\W\d])")
 """Matches a closing single quote, but not the apostrophe in a word."""
 _COLOR = re.compile(r"\x1b\[[\d;?]*[A-Za-z]")
-_LIST_MARK = re.compile(r"(?:[-*+\u2022\u25e6\u2013]|\(?(?:\d{1,3}|[a-z])\)|\d{1,3}\.|\d{1,5}|(?i:step) \d+[.:])\s+")
+_LIST_MARK = re.compile(
+    r"(?:[-*+\u00b7\u2022\u25e6\u2013\u2014]|\(?(?:\d{1,3}|[a-z])\)|(?:\d{1,3}|[a-z])\.|\d{1,5}(?: -)?"
+    r"|(?:(?i:step)|[A-Z][a-z]+) \d+[.:])\s+"
+)
 """Matches a bullet or a number, which may also come from `history` or `cat -n`."""
 _CODE_SPAN = re.compile(r"`([^`]+)`\.?")
 _PROMPT = re.compile(
@@ -18,6 +21,7 @@ _PROMPT = re.compile(
         | [\w.-]+:\S+\ [\w.-]+\$  # laptop:store ann$
         | [~/]\S*(?:\ \(\S+\))?\ [$%] | [~/]\ \#  # ~/store (main) $
         | (?!\#|echo|printf)(?:\S+\ +){0,6}?[\u276f\u03bb] | \u2514\u2500[$#]  # Starship, Kali
+        | [a-z-]+\d+>(?=\ +\./)  # node1> ./server
         | (?!\d+%)(?:[\w@.:~/-]+|\[[^]]*\])[$#%] | [$%>\u279c]
     )\ +""",
     re.VERBOSE,

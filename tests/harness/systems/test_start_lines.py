@@ -59,6 +59,10 @@ def describe(**keys: Any) -> str:
         "(venv) $ ./kv --id 1\n[ann@laptop kv]$ ./kv --id 2\n",
         "~/kv$ ./kv --id 1\nnode2$ ./kv --id 2\n",
         "1. ./kv --id 1\n2) `./kv --id 2`\n",
+        "a. ./kv --id 1\n2 - ./kv --id 2\n",
+        "Terminal 1: ./kv --id 1\n\u2014 ./kv --id 2\n",
+        "node1> ./kv --id 1\nnode2> ./kv --id 2\n",
+        "Last login: today\n$ ./kv --id 1\n./kv is listening\n$ ./kv --id 2\n",
         "- Start the first node:\n  ./kv --id 1\n\u2022\t./kv --id 2\n",
         "  101  ./kv --id 1\n  102  ./kv --id 2\n",
         "\u279c  kv git:(main) \u2717 ./kv --id 1\n * Running\n\u279c  kv ./kv --id 2\n",
@@ -72,6 +76,12 @@ def describe(**keys: Any) -> str:
 )
 def test_lines_are_read_as_people_save_them(content: str | bytes) -> None:
     assert commands_in(content) == TWO_LINES
+
+
+@pytest.mark.parametrize(("content", "number"), [("kv a.conf\n$ kv b.conf\n", 1), ("$ ./kv 8001\n./kv 8002\n", 2)])
+def test_a_command_without_its_prompt_is_not_dropped_as_output(content: str, number: int) -> None:
+    with pytest.raises(BadInput, match=f"Procfile:{number}: this line has no prompt"):
+        commands_in(content)
 
 
 @pytest.mark.parametrize(

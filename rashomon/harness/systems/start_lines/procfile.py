@@ -39,6 +39,9 @@ _FENCE = "```"
 _FIRST_PORT, _PORT_STEP = 5000, 100
 """The values of `$PORT` that foreman, goreman and honcho give to the processes of a Procfile."""
 _ADVICE = "copy only the commands that start the replicas into a new file, one for each replica"
+_MISSING_PROMPT = (
+    "this line has no prompt, unlike the others: add one if it is a command, or delete the line if it is output"
+)
 
 
 class PastedLine(NamedTuple):
@@ -71,14 +74,18 @@ def read_start_lines(path: Path) -> list[PastedLine]:
         raise BadInput(f"{path} is a document, and commands are not picked out of prose: {_ADVICE}")
     texts = as_typed(_read_text(path)).split("\n")
     # `>` also marks a quotation, a continued line, or the output of npm.
-    is_transcript = any(split_prompt(text.strip())[0] not in ("", ">") for text in texts)
+    prompted = [command for prompt, command in map(split_prompt, map(str.strip, texts)) if prompt not in ("", ">")]
+    beginnings = {_beginning(command, words) for command in prompted for words in (1, 2)}
     numbered = enumerate(texts, 1)
     lines: list[PastedLine] = []
     named = 0
     for number, text in numbered:
         prompt, start = split_prompt(without_list_mark(text))
         label = _LABEL.match(start)
-        if is_transcript and prompt in ("", ">") and not label:  # the output of the previous command
+        if prompted and prompt in ("", ">") and not label:  # the output of the previous command
+            # A program's output may begin with its name, but there is no output before the first command.
+            if start and not prompt and _beginning(start, words=2 if lines else 1) in beginnings:
+                raise BadInput(f"{path}:{number}: {_MISSING_PROMPT}")
             continue
         if not start or start.startswith(("#", _FENCE)) or _HEADING.fullmatch(start):
             continue
@@ -101,6 +108,11 @@ def read_start_lines(path: Path) -> list[PastedLine]:
     if all(line.label for line in lines):
         raise BadInput(f"{path} has no command: write one line for each replica, such as `./server --port 8001`")
     return _with_own_path(path, lines)
+
+
+def _beginning(command: str, words: int) -> tuple[str, ...]:
+    """Return the first words of a command, with all digits made equal."""
+    return tuple(re.sub(r"\d", "0", command).split()[:words])
 
 
 def _with_own_path(path: Path, lines: list[PastedLine]) -> list[PastedLine]:
