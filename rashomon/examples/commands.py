@@ -52,7 +52,7 @@ _UNNAMED_BUILD = re.compile(r"\b(?:cargo run(?: --release| -[rq]| --quiet)* --|g
 _CONTAINER = re.compile(r"(?:docker|podman).* (?:exec|run)(?: (?:-[euw] \S+|-\S+))* ([\w.-]+)")
 _LOGIN = re.compile(r"[\w.@-]+:(?!//|\d{2,5}(?:[/,]|$)).+")
 """Matches `user:password`, but no address, which another program may take after `-u`."""
-_BEARER_TOKEN = re.compile(r"\b(?:Bearer|Basic) +([\w.~+/=-]+)$")
+_AUTHORIZATION = re.compile(r"\b(?:Bearer|Authorization: *Basic) +([\w.~+/=-]+)$")
 _UNIX_SOCKET = re.compile(r"(?:^|=)unixs?:|\.sock(?:et)?$")
 _OPTIONAL_ARGUMENT = re.compile(r"\[[A-Za-z-][\w .=|<>-]*\](?:\.\.\.)?")
 
@@ -343,7 +343,7 @@ class CommandReader:
                 self._find_named_credentials(number, value.split()[1:])
             for password in PASSWORD_IN_URL.findall(word):
                 self._add_credential(number, "password", password)
-            for token in _BEARER_TOKEN.findall(word):
+            for token in _AUTHORIZATION.findall(word):
                 self._add_credential(number, "token", token)
 
     def _add_credential(self, number: int, name: str, value: str) -> None:

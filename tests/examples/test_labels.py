@@ -136,7 +136,7 @@ def test_a_wrong_line_is_named(text, message):
         "kv -u bob:hunter2",
         "kv -u localhost:8001 --passphrase hunter2",
         "kv -u http://localhost:8001 --pw hunter2",
-        "kv -pw hunter2",
+        "kv -pw hunter2 --title 'Basic usage'",
         "kv -H 'Authorization: Bearer hunter2'",
         "kv --no-auth-warning --password hunter2",
         "kv\nsession: AUTH bob hunter2",
