@@ -8,6 +8,9 @@ import zlib
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.harness.checkers.result import Finding
+from rashomon.harness.history.operations import pair_events
+from rashomon.harness.report.explanation.written_values import WrittenValues
 from rashomon.harness.report.log_lines import LogLine
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.parse_results import parse_results
@@ -85,6 +88,20 @@ def test_a_reader_that_had_the_value(run):
             "n3 returned 1000020 at 3.110 s, and heard from no other replica during that read.",
         ]
     )
+
+
+def test_a_read_of_a_newer_value_has_not_missed_the_older_one(run):
+    run.replicated_write(2000, NEW + 1)
+    run.write(3000, "n1", NEW)
+    run.read(3100, "n2", NEW + 1)
+    run.read(3200, "n2", NEW)
+    history = run.history()
+    operations = pair_events(history).operations
+    proof = [{"index": operation.index} for operation in operations if operation.call_ns >= 2_000_000_000]
+    finding = Finding("linearizable", "order reversed", "", operations=proof)
+    by_index = {operation.index: operation for operation in operations}
+    missed = WrittenValues(operations, history).missed_write(finding, by_index)
+    assert (missed.write.value, missed.observer.result) == (NEW, NEW + 1)
 
 
 def test_replicas_that_restarted(run):

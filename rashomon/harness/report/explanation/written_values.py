@@ -107,6 +107,24 @@ class WrittenValues:
         if finding.anomaly == "replica behind":  # the last read may be that of a replica which has the write
             written = set(map(self.tracer_of, succeeded))
             succeeded = [operation for operation in succeeded if written.isdisjoint(tracers_in(operation.result))]
+        missed = self._missed_by_last(succeeded, finding, operation_by_index)
+        # A read of a newer value has missed nothing. The proof's previous read was then the stale one.
+        while missed and finding.omission is None and self._has_seen_newer_value(missed):
+            earlier = (operation for operation in succeeded if operation.call_ns < missed.observer.call_ns)
+            last_read_ns = max((operation.call_ns for operation in earlier if operation.f in READS), default=-1)
+            succeeded = [operation for operation in succeeded if operation.call_ns <= last_read_ns]
+            missed = self._missed_by_last(succeeded, finding, operation_by_index)
+        return missed
+
+    def _has_seen_newer_value(self, missed: MissedWrite) -> bool:
+        return missed.older is not None and end_ns(missed.write) < self.write_by_tracer[missed.older].call_ns
+
+    def _missed_by_last(
+        self,
+        succeeded: Sequence[HistoryOperation],
+        finding: Finding,
+        operation_by_index: Mapping[Any, HistoryOperation],
+    ) -> MissedWrite | None:
         if not succeeded:
             return None
         observer = max(succeeded, key=lambda operation: operation.call_ns)
