@@ -16,9 +16,9 @@ from pydantic import BaseModel
 
 from rashomon.faults.fault import FaultOptions
 from rashomon.harness.systems.description import Description
-from rashomon.harness.systems.redact import MIN_SECRET_LENGTH, PASSWORD_IN_URL, pattern_of_secrets, redact
 from rashomon.harness.systems.sql.description import SqlDescription
 from rashomon.harness.workloads.workload import WorkloadOptions
+from rashomon.secrets.redact import MIN_SECRET_LENGTH, PASSWORD_IN_URL, pattern_of_secrets, redact
 
 HIDDEN = "***"
 _MIN_LENGTH = 3

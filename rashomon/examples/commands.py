@@ -30,7 +30,7 @@ from rashomon.examples.short_options import passwords_in_short_options
 from rashomon.examples.vocabulary import CREDENTIAL
 from rashomon.harness.pasted_text import as_typed, split_prompt, without_list_mark
 from rashomon.harness.systems.executables.command_operations import split_command
-from rashomon.harness.systems.redact import PASSWORD_IN_URL
+from rashomon.secrets.redact import PASSWORD_IN_URL
 
 _OMITTED_STARTERS = ("sudo", "env", "go", "cargo")
 """The programs that a labelled line loses before the name of the client. Any other program is started."""

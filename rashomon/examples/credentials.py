@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
-from rashomon.harness.systems.redact import MIN_SECRET_LENGTH, is_secret_name
+from rashomon.secrets.redact import MIN_SECRET_LENGTH, is_secret_name
 
 
 @dataclass

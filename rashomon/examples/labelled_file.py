@@ -12,7 +12,7 @@ from rashomon.examples.credentials import Credentials
 from rashomon.examples.example import CommandExample
 from rashomon.examples.lines import Candidate, LabelledLines, request_of
 from rashomon.harness.history.values import visible
-from rashomon.harness.systems.redact import redact
+from rashomon.secrets.redact import redact
 
 _HEADING = """\
 # Correct these lines, and give this file to `rashomon init --examples`. Only `read:`, and `write:` or `create:`, are required.

@@ -27,8 +27,8 @@ from rashomon.examples.working_requests import WorkingRequests
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.response_forms import as_flow_yaml
 from rashomon.harness.history.values import visible
-from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.text import shorten
+from rashomon.secrets.redact import learn_secrets, redact
 
 _MAX_QUOTED = 3
 _NO_CLIENTS = "they served nothing, even after a failover, and get only faults"

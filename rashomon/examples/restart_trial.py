@@ -24,12 +24,12 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.death import first_error_of, last_line
 from rashomon.harness.systems.description import Description
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.lines import FailedRestart, constant_words, replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.text import shorten
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
+from rashomon.secrets.redact import redact
 
 Fault = Literal["restart", "kill"]
 

@@ -17,10 +17,10 @@ from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.place import Place
-from rashomon.harness.systems.redact import learn_secrets
 from rashomon.harness.systems.sql.client import LOGIN_REJECTED, call
 from rashomon.harness.systems.start_lines.lines import ports_by_replica
 from rashomon.node.protocol import Outcome
+from rashomon.secrets.redact import learn_secrets
 
 _CONNECT_SECONDS = 2.0
 _PATIENCE_SECONDS = 15.0

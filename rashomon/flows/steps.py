@@ -33,9 +33,9 @@ from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.flows import CommandStep, Flow
 from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.systems.http.steps import SavedValues, StepResponse
-from rashomon.harness.systems.redact import redact
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
+from rashomon.secrets.redact import redact
 
 _COMMAND_SECONDS = 60.0
 _OBSERVER_ATTEMPTS = 2

@@ -35,9 +35,9 @@ from rashomon.harness.systems.command.client import problem_of_program
 from rashomon.harness.systems.compose.file import published_ports
 from rashomon.harness.systems.compose.format import ComposeService
 from rashomon.harness.systems.executables.command_operations import split_command
-from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.systems.start_lines.lines import likely_ports_of_replicas
 from rashomon.harness.text import counted
+from rashomon.secrets.redact import learn_secrets, redact
 
 _MAX_CHARACTERS = 2_000_000
 _BUILT_PROGRAMS = {"cargo": "target/debug/client", "go": "./client"}

@@ -17,8 +17,8 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
+from rashomon.secrets.redact import redact
 
 if TYPE_CHECKING:
     from rashomon.examples.restart_trial import RestartReport

@@ -22,10 +22,10 @@ from rashomon.harness.history.sql_levels import PRIMARY
 from rashomon.harness.history.values import visible
 from rashomon.harness.runner.choice import runner_for_systems
 from rashomon.harness.systems.compose.file import published_ports
-from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.systems.software import require_software
 from rashomon.harness.systems.sql.client import DRIVER_BY_SCHEME, PASSWORD_VARIABLE_BY_SCHEME
 from rashomon.harness.text import join_names
+from rashomon.secrets.redact import learn_secrets, redact
 
 if TYPE_CHECKING:
     from rashomon.examples.sql_survey import SqlSurvey

@@ -12,10 +12,10 @@ from rashomon.cli.new_system.replicas import ReplicaSetup
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, replica_lines
 from rashomon.harness.systems.start_lines.procfile import AFTER_EACH_START, PastedLine, env_file_of, read_start_lines
 from rashomon.harness.text import counted, list_first, shorten
+from rashomon.secrets.redact import redact
 
 _MAX_LISTED = 5
 

@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from queue import Empty, SimpleQueue
 from typing import IO, Any, Literal
 
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import shorten
+from rashomon.secrets.redact import redact
 
 _RESPONSE_SECONDS = 30.0
 _END = "end of the response"

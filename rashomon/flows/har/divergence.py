@@ -13,8 +13,8 @@ from rashomon.flows.har.names import looks_random, may_be_short_ids
 from rashomon.flows.har.routes import mask_path, printable
 from rashomon.harness.systems.executables.http_requests import LOGIN_PAGE
 from rashomon.harness.systems.http.steps import redact_url
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.word_lists import ERROR_CLASS, ERROR_KEY, FAILURE_WORD, REFUSAL_WORD, SUCCESS_KEY
+from rashomon.secrets.redact import redact
 
 _CLASSES = re.compile(r"""<\w+\s([^<>]*?\bclass=["']([^"'<>]*)["'][^<>]*)>(?!\s*</)""")
 _MARKUP = re.compile(r'<[^<>]*>|"\w+"\s*:')

@@ -20,7 +20,7 @@ from rashomon.flows.har.users import BrowserUser, UserTracker
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.harness.systems.redact import learn_secrets
+from rashomon.secrets.redact import learn_secrets
 
 MAX_FILE_BYTES = 500_000_000
 _DEFAULT_PORTS = (80, 443)

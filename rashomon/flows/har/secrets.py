@@ -29,7 +29,7 @@ from rashomon.flows.har.names import (
 )
 from rashomon.flows.har.routes import is_login, route_of
 from rashomon.harness.systems.http.steps import SECRET_PARAMETER
-from rashomon.harness.systems.redact import MIN_SECRET_LENGTH, is_secret_name, learn_secrets
+from rashomon.secrets.redact import MIN_SECRET_LENGTH, is_secret_name, learn_secrets
 
 _JWT = re.compile(r"eyJ(?<![\w-]eyJ)[\w-]++\.[\w-]++\.[\w.-]*[\w-]")
 _LINK = re.compile(r"""[/?][^\s"'<>\\]{12,}""")

@@ -40,7 +40,7 @@ from rashomon.flows.har.secrets import (
 )
 from rashomon.flows.har.values import ResponseMatcher, ValueMap
 from rashomon.harness.history.flow_trials import READING_METHODS
-from rashomon.harness.systems.redact import redact
+from rashomon.secrets.redact import redact
 
 _MIN_SESSION_LENGTH = 16
 _RECORD_AGAIN = "record again with `rashomon up --record`"

@@ -26,8 +26,8 @@ from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import HOST, ProgramEnded
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.system import System
+from rashomon.secrets.redact import redact
 
 READY_SECONDS = 20.0
 """The time limit for a newly started process to respond."""

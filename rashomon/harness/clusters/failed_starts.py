@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.records import current_directory, find_detached, state_directory
 from rashomon.harness.systems.death import first_error_of
-from rashomon.harness.systems.redact import redact, without_middle
+from rashomon.secrets.redact import redact, without_middle
 
 _MAX_STARTS = 10
 """The number of failed starts to keep, across all directories. Older entries are removed."""

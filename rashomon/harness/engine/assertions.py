@@ -17,9 +17,9 @@ from rashomon.harness.engine.pipelines import split_pipeline_failure, with_check
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.systems.assertion import Assertion, ServiceCommand
 from rashomon.harness.systems.death import last_output_of
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import shorten
 from rashomon.harness.workloads.client_process import Task, Wait
+from rashomon.secrets.redact import redact
 
 _RETRY_SECONDS = 0.5
 _MIN_ATTEMPT_SECONDS = 10.0

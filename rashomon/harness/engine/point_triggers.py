@@ -28,8 +28,8 @@ from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.spec.run import FaultStream, RunSpec
 from rashomon.harness.systems.interception import watched_for_points
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait
+from rashomon.secrets.redact import redact
 
 _POLL_SECONDS = 0.03
 _WARM_UP_SECONDS = 1.0

@@ -32,9 +32,9 @@ from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.log_text import line_pattern, readable
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import counted
 from rashomon.harness.workloads.client_process import Task, Wait
+from rashomon.secrets.redact import redact
 
 POLL_SECONDS = 0.002
 _ROLE_CACHE_SECONDS = 0.1

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_kinds import faults_behind
-from rashomon.harness.systems.redact import redact
+from rashomon.secrets.redact import redact
 
 _DIRECTORY = "crashes"
 _MAX_STATES = 4

@@ -17,7 +17,7 @@ from rashomon.harness.runs.known_commands import remember_command, remember_data
 from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external_loader import BadDescription, load_external_system
-from rashomon.harness.systems.redact import redact_file
+from rashomon.secrets.redact import redact_file
 
 _REFERENCED_FILE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
 _MAX_COPIED_FILE_BYTES = 1_000_000

@@ -21,11 +21,11 @@ from rashomon.harness.history.server_roles import OutcomeWithRole
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.executables.http_operations import STEP, base64_of
 from rashomon.harness.systems.http.observed import ObservedResponse
-from rashomon.harness.systems.redact import learn_secrets, redact
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
+from rashomon.secrets.redact import learn_secrets, redact
 
 _GRACE_SECONDS = 0.2
 _TIMEOUT_FACTOR = 1.5

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 from rashomon.harness.history.flow_values import CHANGE, TIME_PATTERN
-from rashomon.harness.systems.redact import MIN_SECRET_LENGTH, is_secret_name, redact
+from rashomon.secrets.redact import MIN_SECRET_LENGTH, is_secret_name, redact
 
 _HASH_KEY = os.urandom(32)
 """Never stored, so that nobody can test guesses against the hashes in a run directory."""

@@ -18,7 +18,7 @@ from rashomon.harness.sources import files_of_system
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.harness.systems.redact import redact
+from rashomon.secrets.redact import redact
 
 INPUTS_FILE = "inputs.json"
 _DIGITS = 16

@@ -24,7 +24,7 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import REPETITIONS
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern
-from rashomon.harness.systems.redact import _secrets
+from rashomon.secrets.redact import _secrets
 from tests.support.search_runs import subjects_of
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks

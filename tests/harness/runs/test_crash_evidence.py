@@ -14,7 +14,7 @@ from rashomon.harness.clusters.disks import restart_files
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.runs.crash_evidence import with_crash_evidence
 from rashomon.harness.systems.place import Programs
-from rashomon.harness.systems.redact import reread_environment
+from rashomon.secrets.redact import reread_environment
 
 SECOND = 10**9
 CRASH = Finding("liveness", "replica crashed", "n1 crashed.", prefix_end=100 * SECOND)

@@ -25,8 +25,8 @@ from rashomon.harness.systems.executables.http_operations import HttpOperations
 from rashomon.harness.systems.executables.http_requests import NotDone
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.harness.systems.redact import _secrets
 from rashomon.harness.systems.system import Place
+from rashomon.secrets.redact import _secrets
 from tests.support.manual import example
 from tests.support.snapshots import message_contains, message_matches, wording
 

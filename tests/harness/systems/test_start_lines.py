@@ -16,11 +16,11 @@ from rashomon.harness.campaign.load import describes_system, parse_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.place import Place
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.commands import commands_of, without
 from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, likely_ports_of_replicas, programs_of_line
 from rashomon.harness.systems.start_lines.procfile import env_file_of, has_start_lines, read_start_lines
+from rashomon.secrets.redact import redact
 from tests.support.snapshots import wording
 
 TWO_LINES = ["./kv --id 1", "./kv --id 2"]

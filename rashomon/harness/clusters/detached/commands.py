@@ -34,7 +34,7 @@ from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, records
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.place import Place
-from rashomon.harness.systems.redact import redact_for_processes
+from rashomon.secrets.redact import redact_for_processes
 
 Say = Callable[[str], object]
 """A callback that prints a notice for the user, such as which cluster a command refers to. Notices are kept separate

@@ -26,8 +26,8 @@ from rashomon.harness.clusters.disks.survey import ReplicaSurvey, ValueSearch
 from rashomon.harness.history.crash_files import CrashFiles
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.place import Programs
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import list_first
+from rashomon.secrets.redact import redact
 
 _MAX_LISTED = 5
 _EXIT_SECONDS = 5.0

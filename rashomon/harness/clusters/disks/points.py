@@ -7,7 +7,7 @@ from typing import Any
 
 from rashomon.harness.clusters.call_connection import CallServers
 from rashomon.harness.crash_points import HeldCall, PassedPoint, digest_of
-from rashomon.harness.systems.redact import redact
+from rashomon.secrets.redact import redact
 
 
 def begin_watch(server: CallServers, replica: str, location: Mapping[str, Any], loses_power: bool = False) -> None:

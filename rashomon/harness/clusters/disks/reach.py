@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from rashomon.harness.clusters.disks.survey import ReplicaSurvey, SurveyedFile
 from rashomon.harness.history.crash_files import FileValues, ReplicaValues
 from rashomon.harness.history.faults import PowerReach
-from rashomon.harness.systems.redact import redact
+from rashomon.secrets.redact import redact
 
 _MIN_WRITES = 5
 """Files without recognizable values have changed with the workload only if they were written this often, unlike a PID file."""

@@ -17,8 +17,8 @@ from typing import NamedTuple
 from rashomon.harness.clusters.disks.files import cache_directories, name_in_project
 from rashomon.harness.clusters.tracing.disk import data_chunks
 from rashomon.harness.systems.place import Programs
-from rashomon.harness.systems.redact import is_secret_name, redact
 from rashomon.harness.text import list_first
+from rashomon.secrets.redact import is_secret_name, redact
 
 MAX_BYTES = 32 * 2**20
 """The limit for one replica at one restart."""

@@ -42,8 +42,8 @@ from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.compose.file import ComposeFile, Instance
 from rashomon.harness.systems.compose.system import IMAGE, ComposeSystem
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.system import Place, Programs, System
+from rashomon.secrets.redact import redact
 
 _UP_SECONDS = 900
 """The timeout for `docker compose up`. It is long because images may have to be pulled or built."""

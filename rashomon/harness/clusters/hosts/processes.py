@@ -26,8 +26,8 @@ from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.interception import Interception
-from rashomon.harness.systems.redact import copy_redacted, redact
 from rashomon.harness.systems.system import Place, Programs, System
+from rashomon.secrets.redact import copy_redacted, redact
 
 _ASSEMBLE = "assemble"
 _CALL_SERVER = "calls"

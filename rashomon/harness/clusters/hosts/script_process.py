@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from rashomon.harness.systems.death import last_output_of
-from rashomon.harness.systems.redact import redact
+from rashomon.secrets.redact import redact
 
 _OUTPUT_BYTES = 65_536
 _QUOTED_LINES = 3

@@ -8,7 +8,7 @@ from typing import Any, Literal, NamedTuple
 
 from rashomon.faults.cluster import Link, NetworkError
 from rashomon.harness.clusters.executables.statements import Statement
-from rashomon.harness.systems.redact import redact
+from rashomon.secrets.redact import redact
 
 
 class SeenExchange(NamedTuple):

@@ -36,7 +36,6 @@ from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place, Programs
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.commands import commands_of
 from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, programs_of_line, replica_lines
@@ -44,6 +43,7 @@ from rashomon.harness.systems.start_lines.procfile import PastedLine, env_file_o
 from rashomon.harness.systems.start_lines.system import as_own_user, hint_for_failed_line
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import list_first, shorten
+from rashomon.secrets.redact import redact
 
 _LINE_SECONDS = 30.0
 """How long a line may take to listen or to end. This is the default of `ready_seconds`."""

@@ -17,10 +17,10 @@ from rashomon.harness.clusters.start_lines.restart_lines import RestartLines
 from rashomon.harness.clusters.start_lines.views import STEPS
 from rashomon.harness.systems.own_errors import PRIVATE_FILE_ERRORS
 from rashomon.harness.systems.place import Place, Programs
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import list_first
+from rashomon.secrets.redact import redact
 
 _MAX_LISTED = 5
 

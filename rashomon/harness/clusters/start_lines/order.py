@@ -24,11 +24,11 @@ from rashomon.harness.clusters.start_lines.network import SharedLocalhost
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_lines
 from rashomon.harness.systems.place import Place
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.lines import StartLine, replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem, hint_for_failed_line
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import shorten
+from rashomon.secrets.redact import redact
 
 RETRY_SECONDS = 0.5
 """The pause before a failed step is repeated. A step such as a join fails until the replicas before it are ready."""

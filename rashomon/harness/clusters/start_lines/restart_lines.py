@@ -22,10 +22,10 @@ from rashomon.harness.clusters.start_lines import cleanups
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
 from rashomon.harness.clusters.start_lines.servers import ListeningProcess, find_server
 from rashomon.harness.clusters.waiting import wait_until
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.start_lines.commands import commands_of, without
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.text import shorten
+from rashomon.secrets.redact import redact
 
 _COMMAND_SECONDS = 5.0
 """How much longer than the first start a command may take in an experiment. Without a network, it may wait for another

@@ -23,7 +23,7 @@ from rashomon.harness.runs.kept_data import keeping_data, keeps_data
 from rashomon.harness.runs.real import CreateCluster, MakePhases, create_cluster
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.redact import learn_spellings, learned_spellings
+from rashomon.secrets.redact import learn_spellings, learned_spellings
 
 
 @dataclass(frozen=True)

@@ -23,8 +23,8 @@ from rashomon.harness.engine.watched_triggers import contains
 from rashomon.harness.report.log_lines import readable
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.executables.clients import PROBE_KEY
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait
+from rashomon.secrets.redact import redact
 
 _log = logging.getLogger(__name__)
 

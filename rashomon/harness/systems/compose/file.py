@@ -30,7 +30,7 @@ from rashomon.harness.systems.compose.format import (
     started_services,
 )
 from rashomon.harness.systems.compose.variables import Variables
-from rashomon.harness.systems.redact import also_redact
+from rashomon.secrets.redact import also_redact
 
 _CONFIG_SECONDS = 60
 _OWN_NAMES = ("harness", "network", "assemble", "calls", "setup")

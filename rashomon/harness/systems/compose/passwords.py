@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from rashomon.harness.systems.compose.format import ComposeService, Project, as_mapping
-from rashomon.harness.systems.redact import pattern_of_secrets, secret_values
+from rashomon.secrets.redact import pattern_of_secrets, secret_values
 
 _PASSWORD_OPTION = re.compile(r"(?:^|\0)--[\w-]*(?:pass|password|secret|token)[=\0](?!-)([^\0]+)")
 """Matches within a command whose words are joined by NUL."""

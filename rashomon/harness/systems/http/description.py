@@ -20,11 +20,11 @@ from rashomon.harness.systems.http.flows import CommandStep, Flow
 from rashomon.harness.systems.http.operation import HttpOperation
 from rashomon.harness.systems.http.recording import RecordingSettings
 from rashomon.harness.systems.http.request import Headers, HttpRequest, media_type_of, stated_type
-from rashomon.harness.systems.redact import is_secret_name
 from rashomon.harness.systems.setup_requests import setup_function
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import OperationNeeds
 from rashomon.harness.yaml_document import validation_error
+from rashomon.secrets.redact import is_secret_name
 
 HTTP_ARGUMENTS = ("key", "value", "old", "new", "request_id")
 _GENERATED = ("request_id", "unique")

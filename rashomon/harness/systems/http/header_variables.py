@@ -7,7 +7,7 @@ import re
 
 from rashomon.harness.systems.executables.templates import strings_in, variables_in
 from rashomon.harness.systems.http.description import HttpDescription
-from rashomon.harness.systems.redact import redact, reread_environment
+from rashomon.secrets.redact import redact, reread_environment
 
 _CREDENTIAL = re.compile(r"pass|pw|secret|token|key|credential", re.IGNORECASE)
 """Matches the name of a field or variable whose value must be redacted, unlike the name of a user."""

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 from rashomon.harness.history.response_forms import KnownWords, ResponseForm, ResponsePattern
 from rashomon.harness.history.response_patterns import ANY, KEY, as_http_status, as_text, is_of_command, matches
 from rashomon.harness.systems.executables.command_operations import telling_lines
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import shorten
+from rashomon.secrets.redact import redact
 
 _MAX_DEPTH = 8
 _MAX_ELEMENTS = 10

@@ -22,9 +22,9 @@ from rashomon.harness.systems.executables.templates import as_text, fill_path
 from rashomon.harness.systems.hashed_secrets import redact_json
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.request import HttpRequest
-from rashomon.harness.systems.redact import is_secret_name, learn_secrets, redact
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
+from rashomon.secrets.redact import is_secret_name, learn_secrets, redact
 
 _PARAMETER = re.compile(r"(?<=[?&#;])([^=?&#;]+)=([^?&#;]+)")
 SECRET_PARAMETER = re.compile(

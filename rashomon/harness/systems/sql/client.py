@@ -17,11 +17,11 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.client_interface import ClientInterface
-from rashomon.harness.systems.redact import learn_secrets
 from rashomon.harness.systems.software import DRIVERS
 from rashomon.harness.systems.sql.description import ALL_LEVELS, SqlDescription, spell_level
 from rashomon.harness.text import join_names
 from rashomon.node.protocol import Outcome
+from rashomon.secrets.redact import learn_secrets
 
 _CLASS_BY_SCHEME = {"postgresql": "postgresql_url.py:PostgreSQLSession", "mysql": "mysql_url.py:MySQLSession"}
 DRIVER_BY_SCHEME = {"postgresql": DRIVERS["psycopg"], "mysql": DRIVERS["pymysql"]}

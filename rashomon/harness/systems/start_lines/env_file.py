@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.systems.redact import also_redact
+from rashomon.secrets.redact import also_redact
 
 ENV_FILE = ".env"
 _ASSIGNMENT = re.compile(

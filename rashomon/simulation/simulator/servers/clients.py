@@ -20,9 +20,9 @@ from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.executables import clients, http_requests, shared_state
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import OperationFormat, parse_response, response_seconds
-from rashomon.harness.systems.redact import redact
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
+from rashomon.secrets.redact import redact
 from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND
 from rashomon.simulation.simulator.servers.machine import ServerMachine
 from rashomon.simulation.simulator.servers.stack import HUNG_UP, READABLE, WRITABLE, FarEnd

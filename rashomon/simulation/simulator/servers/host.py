@@ -17,8 +17,8 @@ from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place, Programs
-from rashomon.harness.systems.redact import redact, redact_file
 from rashomon.harness.systems.system import System
+from rashomon.secrets.redact import redact, redact_file
 from rashomon.simulation.simulator.programs.node_log import NodeLog
 from rashomon.simulation.simulator.servers.clocks import ServerClocks
 from rashomon.simulation.simulator.servers.disks import ServerDisk, ServerDisks

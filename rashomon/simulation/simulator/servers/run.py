@@ -23,9 +23,9 @@ from rashomon.harness.history.trace import CompactTrace
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.death import error_signature, first_error_of
-from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.system import HARNESS
 from rashomon.harness.workloads.client_process import Task
+from rashomon.secrets.redact import redact
 from rashomon.simulation.simulator.event_loop import MILLISECOND, EventLoop
 from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.simulation.simulator.recording import InMemoryHistory, WrittenHistory, write_lines

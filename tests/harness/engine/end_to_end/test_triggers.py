@@ -9,7 +9,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.runs.replay import compare_runs, read_spec
-from rashomon.harness.systems.redact import _secrets
+from rashomon.secrets.redact import _secrets
 from tests.support.file_store_runs import STORE, completed, run_until
 from tests.support.snapshots import wording
 

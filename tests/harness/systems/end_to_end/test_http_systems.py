@@ -13,7 +13,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.systems.redact import _secrets
+from rashomon.secrets.redact import _secrets
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks
 

@@ -29,7 +29,7 @@ from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.errors import root_cause_message
 from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.death import last_lines
-from rashomon.harness.systems.redact import redact
+from rashomon.secrets.redact import redact
 
 LABEL = "rashomon.part"
 """The label on every container of Rashomon's compose file. Its value is `n1`, `n2`, ... or `toxiproxy`."""

@@ -14,8 +14,8 @@ from collections.abc import Collection, Iterable
 from rashomon.harness.clusters.value_encodings import TEXT
 from rashomon.harness.report.explanation.packets.search import Sighting
 from rashomon.harness.report.explanation.packets.segments import ByteStream, Segment
-from rashomon.harness.systems.redact import is_secret_name, redact
 from rashomon.harness.text import shorten
+from rashomon.secrets.redact import is_secret_name, redact
 
 _BEFORE, _AFTER = 80, 40
 _MAX_RESPONSE_LENGTH = 80

@@ -8,13 +8,13 @@ import json
 import pytest
 
 from rashomon.harness.systems.hashed_secrets import redact_rows
-from rashomon.harness.systems.redact import copy_redacted, learn_secrets, redact, reread_environment
+from rashomon.secrets.redact import copy_redacted, learn_secrets, redact, reread_environment
 from tests.support.har_entries import entry, recording_of, reply
 
 
 @pytest.fixture(autouse=True)
 def no_learned_secrets(monkeypatch):
-    monkeypatch.setattr("rashomon.harness.systems.redact._learned_by_start", {})
+    monkeypatch.setattr("rashomon.secrets.redact._learned_by_start", {})
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def test_the_copy_of_a_growing_log_ends(tmp_path, monkeypatch):
             file.write("more\n" * 10_000)
         return line
 
-    monkeypatch.setattr("rashomon.harness.systems.redact.redact", log_more)
+    monkeypatch.setattr("rashomon.secrets.redact.redact", log_more)
     copy_redacted(log, tmp_path / "copy.log")
     assert (tmp_path / "copy.log").read_text() == "first\nsecond\n"
 
