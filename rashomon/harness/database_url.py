@@ -5,7 +5,7 @@ replaces such a name by the URL without its password, which is the only form tha
 see. The password stays in this process's memory, where `parse_url` finds it again.
 
 People paste passwords without percent-encoding them, so `urllib.parse` would put parts of a password into the host or
-the path. No error in this module quotes text that could be part of a password.
+the path, and so would libpq. No error in this module quotes text that could be part of a password.
 """
 
 from __future__ import annotations
@@ -15,13 +15,14 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from importlib import import_module
 from pathlib import Path
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, urlencode
 
 from rashomon.harness.errors import BadInput
 
 _SCHEMES = {
-    **dict.fromkeys(("postgresql", "postgres"), "postgresql"),
+    **dict.fromkeys(("postgresql", "postgres", "postgis", "pgsql", "cockroachdb"), "postgresql"),
     **dict.fromkeys(("mysql", "mysql2", "mariadb"), "mysql"),
 }
 _SQLITE_SCHEMES = ("sqlite", "sqlite3")
@@ -53,12 +54,32 @@ _PARAMETERS = {
     ),
 }  # fmt: skip
 _SYNONYMS = {"postgresql": {}, "mysql": {"sslmode": "ssl_mode", "socket": "unix_socket", "usessl": "ssl"}}
-_OF_OTHER_DRIVERS = (
-    "allowpublickeyretrieval", "applicationname", "autoreconnect", "characterencoding", "connection_limit",
-    "connecttimeout", "currentschema", "parsetime", "pgbouncer", "pool_timeout", "requiressl", "schema", "servertimezone",
-    "sockettimeout", "sslfactory", "targetservertype", "useunicode", "verifyservercertificate",
+_WITHOUT_EFFECT = (
+    "allowmultiqueries", "allownativepasswords", "allowpublickeyretrieval", "applicationname", "autoreconnect",
+    "binaryparameters", "cacheprepstmts", "characterencoding", "charactersetresults", "charset", "collation",
+    "connectioncollation", "connectionlimit", "connectiontimezone", "connecttimeout", "encoding", "interpolateparams", "loc",
+    "logintimeout", "maxallowedpacket", "multiplestatements", "multistatements", "parsetime", "pgbouncer", "pool",
+    "poolmaxconns", "poolminconns", "poolsize", "pooltimeout", "preparedstatements", "preparethreshold",
+    "prepstmtcachesize", "prepstmtcachesqllimit", "readtimeout", "reconnect", "rewritebatchedinserts",
+    "rewritebatchedstatements", "servertimezone", "serverversion", "sockettimeout", "statementcachesize", "stringtype",
+    "tcpkeepalive", "timeout", "timezone", "tinyint1isbit", "usejdbccomplianttimezoneshift", "uselegacydatetimecode",
+    "useserverprepstmts", "useunicode", "writetimeout", "zerodatetimebehavior",
 )  # fmt: skip
-"""Common unsupported parameters. An error may quote these names, whereas another name could be part of a password."""
+"""The settings of other drivers for their pools, caches, timeouts and data types, without case and underscores."""
+_EQUIVALENTS = {
+    "postgresql": {
+        "schema=public": "", "currentschema=public": "", "search_path=public": "", "targetservertype=any": "",
+        "targetservertype=primary": "target_session_attrs=read-write",
+        "targetservertype=master": "target_session_attrs=read-write",
+    },
+    "mysql": {
+        "tls=true": "ssl_mode=verify_identity", "tls=skip-verify": "ssl_mode=required", "tls=preferred": "",
+        "tls=false": "ssl_mode=disabled", "sslaccept=strict": "ssl_mode=verify_identity", "requiressl=true": "ssl=true",
+        "requiressl=false": "", "verifyservercertificate=true": "ssl_mode=verify_ca", "verifyservercertificate=false": "",
+    },
+}  # fmt: skip
+"""The settings of other drivers that do have an effect, each with the supported parameter that replaces it, if any."""
+_SCHEMA_NAMES = ("schema", "currentschema", "search_path")
 _JDBC_SSL = {
     "postgresql": ("sslmode", {"true": "verify-full", "": "verify-full", "false": "prefer"}),
     "mariadb": ("ssl_mode", {"true": "verify_identity", "": "verify_identity", "false": "disabled"}),
@@ -66,7 +87,10 @@ _JDBC_SSL = {
 """For the JDBC drivers whose `ssl` verifies the certificate: the parameter that overrides `ssl`, and its equivalent values."""
 
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
-_URL = re.compile(r"(?:jdbc:)?([a-z][a-z0-9]*)(?:\+\w+)?://(.*)", re.IGNORECASE | re.DOTALL)
+_URL = re.compile(r"(?:jdbc:|r2dbc:)?([a-z][a-z0-9]*)(?:\+\w+|:[a-z-]+)?://(.*)", re.IGNORECASE | re.DOTALL)
+"""A driver may follow the scheme, as in `postgresql+psycopg`, or a mode of failover, as in `jdbc:mariadb:sequential`."""
+_GO_DSN = re.compile(r"(?:mysql://)?(?:([^:]*)(?::(.*))?@)?(?:tcp|unix)\(([^()]*)\)(/[^@]*)")
+_KEYWORDS = re.compile(r"[a-z_]+\s*=")
 _OTHER_SQLITE_FORM = re.compile(r"jdbc:sqlite:|sqlite:.*\.|(?:sqlite:|file:)?:memory:")
 """How other tools name a SQLite database. `sqlite:Class` is not included, because it can name a Python class."""
 _QUOTES = ('""', "''", "“”", "``")
@@ -117,7 +141,9 @@ def is_database_url(name: str) -> bool:
     """Return whether a system's name is meant as a database URL or as a variable that holds a URL, even if it is malformed."""
     if _URL.match(_unwrap(name)) or _VARIABLE.fullmatch(name):
         return True
-    is_malformed_url = re.search(r":/|:.*@|password\s*=", name) or _OTHER_SQLITE_FORM.match(name)
+    is_malformed_url = re.search(
+        r":/|:.*@|(?i:password|pwd|host|server|dbname|service)\s*=|tcp\(|unix\(", name
+    ) or _OTHER_SQLITE_FORM.match(name)
     return bool(is_malformed_url) and not name.endswith((".yaml", ".yml"))
 
 
@@ -195,7 +221,7 @@ def _unwrap(text: str) -> str:
 
 
 def _parse(text: str, directory: Path) -> DatabaseUrl:
-    text = _unwrap(text)
+    text = _url_of_connection_string(_unwrap(text))
     if not (match := _URL.fullmatch(text)):
         if _OTHER_SQLITE_FORM.match(text):
             raise BadInput(_SQLITE_NEEDS_FILE)
@@ -213,6 +239,39 @@ def _parse(text: str, directory: Path) -> DatabaseUrl:
         raise BadInput("the database URL contains a second URL: give each URL separately, as an item of a list")
     url = _parse_server(_SCHEMES[scheme], rest)
     return _translate_jdbc_ssl(url, scheme) if text.lower().startswith("jdbc:") and scheme in _JDBC_SSL else url
+
+
+def _url_of_connection_string(text: str) -> str:
+    """Return the URL for a DSN of Go's MySQL driver, or for libpq's `NAME=VALUE ...`. Other text is returned unchanged."""
+    if match := _GO_DSN.fullmatch(text):
+        user, password, address, rest = match.groups("")
+        address = quote(address, safe="" if address.startswith("/") else ":[]")
+        return f"mysql://{quote(user, safe='')}:{quote(password, safe='')}@{address}{rest}"
+    if not _KEYWORDS.match(text) or mentions_database_url(text) or re.match(r"\S*;\s*\w+=", text):
+        return text
+    try:
+        psycopg = import_module("psycopg")
+    except ImportError:
+        raise BadInput(
+            f"`NAME=VALUE ...` needs a driver: run `pip install 'psycopg[binary]'`, or write {_FORMS}"
+        ) from None
+    pairs = re.sub(r"'(?:\\.|[^'])*'|(?<!\S)(\w+)=[^\s']+", lambda pair: "" if _is_ignored(pair[1]) else pair[0], text)
+    try:
+        values = psycopg.conninfo.conninfo_to_dict(pairs)
+    except psycopg.Error as error:
+        has_secret = any(name in text.lower() for name in _SECRET_NAMES)
+        problem = "check its names, and put a value with spaces in single quotes" if has_secret else str(error).strip()
+        raise BadInput(f"the connection string is invalid: {problem}; or write {_FORMS}") from None
+    hosts, ports = (values.pop(name, "").split(",") for name in ("host", "port"))
+    if len(ports) not in (1, len(hosts)):
+        raise BadInput("the connection string must have one port, or one for each host")
+    servers = tuple(zip(hosts, ports if len(ports) > 1 else ports * len(hosts), strict=True))
+    url = DatabaseUrl("postgresql", values.pop("dbname", ""), values.pop("user", ""), servers)
+    return f"{url}?{urlencode(values, quote_via=quote)}"
+
+
+def _is_ignored(name: str | None, scheme: str = "postgresql") -> bool:
+    return name is not None and name not in _PARAMETERS[scheme] and name.lower().replace("_", "") in _WITHOUT_EFFECT
 
 
 def _translate_jdbc_ssl(url: DatabaseUrl, driver: str) -> DatabaseUrl:
@@ -257,8 +316,9 @@ def _parse_server(scheme: str, rest: str) -> DatabaseUrl:
             )
         del parameters["host"]
         parsed_servers = tuple((host, "") if host.startswith("/") else _parse_host(host) for host in hosts)
-    if scheme == "mysql" and len(parsed_servers) > 1:
-        raise BadInput("a MySQL URL can name only one server: remove the other servers")
+    if schemas := [parameters.pop(name) for name in _SCHEMA_NAMES if name in parameters]:
+        search_path = schemas[0].replace(" ", "\\ ")
+        parameters["options"] = f"{parameters.get('options', '')} -csearch_path={search_path}".strip()
     secrets = {"password": _decode(password)} | {
         name: parameters.pop(name) for name in _SECRET_NAMES if name in parameters
     }
@@ -282,16 +342,16 @@ def _parse_host(text: str) -> tuple[str, str]:
 def _parse_query(scheme: str, query: str) -> list[tuple[str, str]]:
     """Return the name and value of each parameter, including repeated parameters."""
     items: list[tuple[str, str]] = []
-    for item in filter(None, query.split("&")):
-        given, has_value, value = item.partition("=")
+    supported = ("password", *_PARAMETERS[scheme], *(_SCHEMA_NAMES if scheme == "postgresql" else ()))
+    for number, item in enumerate(filter(None, query.split("&")), 1):
+        given, has_value, value = _EQUIVALENTS[scheme].get(item.lower(), item).partition("=")
         name = given.lower().replace("-", "_")
         name = "password" if name in _PASSWORD_NAMES else _SYNONYMS[scheme].get(name, name)
-        if not (has_value or name == "ssl") or name not in ("password", *_PARAMETERS[scheme]):
-            has_secret = "password" in query.lower() or any(earlier in _SECRET_NAMES for earlier, _ in items)
-            if has_secret and name not in _OF_OTHER_DRIVERS:
-                raise BadInput(
-                    f"parameter {len(items) + 1} of the database URL is not supported: remove it, or {_ENCODE}"
-                )
+        if not (given or has_value) or _is_ignored(name, scheme):
+            continue
+        if not (has_value or name == "ssl") or name not in supported:
+            if "password" in query.lower() or any(earlier in _SECRET_NAMES for earlier, _ in items):
+                raise BadInput(f"parameter {number} of the database URL is not supported: remove it, or {_ENCODE}")
             known = "those of libpq, such as sslmode" if scheme == "postgresql" else ", ".join(_PARAMETERS[scheme])
             raise BadInput(
                 f"the database URL has the unsupported parameter {given!r}: remove it; the supported parameters are {known}"

@@ -109,6 +109,14 @@ class MySQLSession(SqlSession):
 
 
 def log_in(url: DatabaseUrl) -> DatabaseEndpoint:
+    """Log in to the first server of the URL that accepts the connection."""
+    for server in url.servers[:-1]:
+        with suppress(DatabaseFailure):
+            return _log_in(replace(url, servers=(server,)))
+    return _log_in(replace(url, servers=url.servers[-1:]))
+
+
+def _log_in(url: DatabaseUrl) -> DatabaseEndpoint:
     login = _complete(url)
     try:
         with closing(_connect(login, login["connect_timeout"])) as connection, connection.cursor() as cursor:

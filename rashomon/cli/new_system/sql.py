@@ -16,7 +16,7 @@ from rashomon.cli.compose.logins import login_of
 from rashomon.cli.new_system.clients import NewClient, describe_ports
 from rashomon.cli.new_system.replicas import ReplicaSetup
 from rashomon.cli.new_system.templates import as_yaml
-from rashomon.harness.database_url import DatabaseUrl, parse_url
+from rashomon.harness.database_url import DatabaseUrl, is_database_url, parse_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.sql_levels import PRIMARY
 from rashomon.harness.history.values import visible
@@ -44,7 +44,7 @@ _COMPOSE_SECONDS = 120
 
 
 def is_sql_url(client: str) -> bool:
-    return "://" in client or client.startswith("$")
+    return is_database_url(client) or client.startswith("$")
 
 
 def check_url(text: str, is_running: bool) -> None:

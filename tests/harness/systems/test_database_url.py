@@ -17,7 +17,7 @@ from rashomon.cli.main import main
 from rashomon.harness import database_url
 from rashomon.harness.campaign.case_names import matching_cases
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.database_url import hide_passwords, normalize, parse_url
+from rashomon.harness.database_url import hide_passwords, is_database_url, normalize, parse_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import check_replayable
 from rashomon.harness.systems.by_name import make_system
@@ -57,6 +57,15 @@ def no_remembered_passwords(monkeypatch):
         ("postgresql:///shop?host=::1&port=5433", "postgresql:///shop?host=::1&port=5433", None),
         ("postgresql://db/shop?oauth_client_id=a&oauth_client_secret=b@c", "postgresql://db/shop?oauth_client_id=a", None),
         ("postgresql://db/shop?scram_client_key=a+b=&scram_server_key=c", "postgresql://db/shop", None),
+        ("postgresql://app:pw@db/shop?schema=public&connection_limit=5&pgbouncer=true", "postgresql://app@db/shop", "pw"),
+        ("jdbc:postgresql://db/shop?currentSchema=sales&ApplicationName=a", "postgresql://db/shop?options=-csearch_path%3Dsales", None),
+        ("jdbc:postgresql://a,b/shop?targetServerType=primary", "postgresql://a,b/shop?target_session_attrs=read-write", None),
+        ("jdbc:mysql://db/shop?password=pw&useSSL=false&serverTimezone=UTC", "mysql://db/shop?ssl=false", "pw"),
+        ("jdbc:mysql://db/shop?requireSSL=true&verifyServerCertificate=true", "mysql://db/shop?ssl=true&ssl_mode=verify_ca", None),
+        ("jdbc:mariadb:sequential://a:3307,b:3308/shop?user=app", "mysql://app@a:3307,b:3308/shop", None),
+        ("app:p@w%41/(x)@tcp(db:3307)/shop?parseTime=true&loc=Local", "mysql://app@db:3307/shop", "p@w%41/(x)"),
+        ("mysql://app:pw@tcp([::1]:3307)/shop?tls=true", "mysql://app@[::1]:3307/shop?ssl_mode=verify_identity", "pw"),
+        ("root@unix(/run/my.sock)/shop", "mysql://root@%2Frun%2Fmy.sock/shop", None),
         ("sqlite:///my data.db", "sqlite:////campaigns/my%20data.db", None),
         ("sqlite+pysqlite:////data/50%.db", "sqlite:////data/50%25.db", None),
     ],
@@ -78,6 +87,40 @@ def test_special_characters_in_a_password_work_with_and_without_encoding(passwor
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("given", "stored", "password"),
+    [
+        ("host=db port=5433 user=app password=p&w@;a=b dbname=shop", "postgresql://app@db:5433/shop", "p&w@;a=b"),
+        ("host = a,::1 port=5 password='x \\' loc=1' TimeZone=UTC", "postgresql://a:5,[::1]:5", "x ' loc=1"),
+        ("dbname=shop host=/run/pg sslmode=disable", "postgresql://%2Frun%2Fpg/shop?sslmode=disable", None),
+        ("service=shop connect_timeout=3", "postgresql://?service=shop&connect_timeout=3", None),
+    ],
+)
+def test_the_keywords_of_libpq_are_stored_as_a_url(given, stored, password):
+    assert is_database_url(given)
+    test_a_url_is_stored_without_its_password(given, stored, password)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("host=db sslmod=require", 'invalid connection option "sslmod"'),
+        ("host=db password=my SECRET", "put a value with spaces in single quotes"),
+        ("host=a,b,c port=1,2", "one for each host"),
+        ("Host=db;Username=app;Password=SECRET", "write postgresql://USER@"),
+        ("server=db;uid=app;pwd=SECRET", "write postgresql://USER@"),
+        ("app:SECRET@tcp(db)/shop?parseTim=true", "the unsupported parameter 'parseTim'"),
+    ],
+)
+def test_a_wrong_connection_string_is_rejected_without_its_password(text, message):
+    assert is_database_url(text)
+    with pytest.raises(BadInput, match=message) as error:
+        parse_url(text)
+    assert "SECRET" not in str(error.value)
+
+
+@pytest.mark.slow
 def test_every_parameter_of_libpq_is_accepted():
     import psycopg
 
@@ -91,10 +134,11 @@ def test_every_parameter_of_libpq_is_accepted():
 @pytest.mark.parametrize(
     ("url", "message"),
     [
-        ("jdbc:mysql://db/shop?user=a&password=b&serverTimezone=UTC", "the unsupported parameter 'serverTimezone'"),
+        ("jdbc:mysql://db/shop?sessionVariables=sql_log_bin=0", "the unsupported parameter 'sessionVariables'"),
+        ("jdbc:mysql://db/shop?serverTimezone=UTC&password=b&useSLL=true", "parameter 3 of"),
+        ("mysql://db/shop?tls=custom", "the unsupported parameter 'tls'"),
         ("jdbc:postgresql://db/shop?ssl=yes", "must be true or false"),
         ("postgresql:///shop?host=a&port=1&host=b&port=2", "write host=HOST:PORT for each"),
-        ("mysql:///shop?host=a&host=b", "only one server"),
     ],
 )
 def test_a_parameter_that_cannot_be_honored_is_named(url, message):
@@ -189,9 +233,9 @@ URL = "postgresql://app:SECRET@db/shop"
             ),
         ),
         (
-            "systems: postgresql://db/shop?schema=public",
+            "systems: postgresql://db/shop?shema=public",
             snapshot(
-                "c.yaml:1: the database URL has the unsupported parameter 'schema': remove it; the supported parameters are those of libpq, such as sslmode"
+                "c.yaml:1: the database URL has the unsupported parameter 'shema': remove it; the supported parameters are those of libpq, such as sslmode"
             ),
         ),
         (
@@ -222,7 +266,7 @@ def test_a_mistake_gets_one_sentence(tmp_path, text, message):
         "systems: [postgresql://app:a@b,SECRET@db/shop]",
         "systems: postgresql://app:a #SECRET@db/shop",
         "systems: postgresql:/app:SECRET@db/shop",
-        "systems: host=db password=SECRET",
+        "systems: host=db password=a SECRET",
         f"systems:\n  {URL}: {{}}\n  {URL}: {{}}",
         f"systems: {{postgresql: {URL}}}",
         f"systems: {{{URL}: {{password: SECRET}}}}",
