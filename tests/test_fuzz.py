@@ -127,6 +127,7 @@ def test_damaged_histories() -> None:
         path.write_bytes(mutate_bytes(rng, path.read_bytes(), rng.randint(1, 4)))
         options = rng.choice([[], ["--explain"], ["--json"], ["--linearization"], ["--model", name.partition(" ")[0]]])
         rashomon("check", path, "--time-limit", 5, *options)
+        Path("out").unlink(missing_ok=True)
         rashomon("convert", path, "out", "--to", rng.choice([*TEXT_FORMATS, "porcupine"]))
 
     fuzz("history", try_input)

@@ -34,7 +34,7 @@ from rashomon.studies.availability.estimate import (
 )
 from rashomon.studies.availability.failures import Failures
 from rashomon.studies.availability.outages import CAUSES, AvailabilityVariant
-from rashomon.studies.availability.picture import format_seconds, render_svg
+from rashomon.studies.availability.picture import format_seconds, is_chart, render_svg
 
 T = TypeVar("T")
 
@@ -170,6 +170,8 @@ def _prepare_picture(path: Path) -> None:
     """Check that the chart can be written to `path`, before minutes are spent on the simulation."""
     if path.suffix != ".svg":
         raise BadInput(f"--picture {path}: the picture is an SVG file: end its name with .svg")
+    if path.exists() and not (path.is_file() and (not path.stat().st_size or is_chart(path.read_bytes()))):
+        raise BadInput(f"--picture {path}: this file exists and is not such a chart: name another file, or remove it")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
     except OSError as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -137,6 +138,9 @@ def print_title(out: Console, title: str, case: RunSpec) -> None:
 def print_failure(out: Console, error: RashomonError, directory: Path) -> None:
     out.print(f"  [bold red]failed[/]: {escape(str(error))}")
     print_plain(out, f"    recorded files: {directory}")
+    history = directory / "history.jsonl"
+    if history.is_file() and history.stat().st_size and not (directory / "results.json").exists():
+        print_plain(out, f"    the history may show a violation: rashomon check {shlex.quote(str(directory))}")
 
 
 def _setting(case: RunSpec) -> str:

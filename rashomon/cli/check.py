@@ -31,6 +31,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import describe_operation, first_line, render_bars, time_span
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
+from rashomon.harness.history.events import Event
 from rashomon.harness.history.formats import open_history, write_history
 from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history, is_history_of_run
 from rashomon.harness.history.formats.reader import STANDARD_INPUT, HistoryReader
@@ -195,8 +196,8 @@ def check_command(
     "--format", default=AUTO, show_default=True, metavar="NAME", help="The format of FILE. `auto` detects it."
 )
 def convert_command(history: Path, out: Path, to: str, format: str) -> None:
-    """Convert the history in FILE to another format and write it to OUT, for example so that another checker can read
-    it.
+    """Convert the history in FILE to another format and write it to the new file OUT, for example so that another
+    checker can read it.
 
     Examples:
 
@@ -205,19 +206,25 @@ def convert_command(history: Path, out: Path, to: str, format: str) -> None:
     rashomon convert results/latest history.edn --to edn
     rashomon convert history.edn history.csv --to csv
     """
-    reader = open_history(_history_file(history), format)
-    write_history(reader.events_to_convert(), out, to)
+    file = _history_file(history)
+    if os.path.lexists(out) and (out.is_symlink() or not out.is_file() or out.stat().st_size):
+        raise BadInput(f"{out}: exists already, and is not replaced: name a new file, or remove this one first")
+    reader = open_history(file, format)
+    write_history(_events_of_whole_file(reader), out, to)
     click.echo(str(out))
-    if reader.may_be_truncated and not reader.is_complete:
-        warning = (
-            f"the last line of {reader.path} has no line break, so the file may be truncated. Truncation cannot be detected "
-            f"in {out}, so a check of that file may report a false violation. Check the original file instead. If the "
-            "original is complete, add a line break at its end"
-        )
-        click.echo(f"rashomon: warning: {visible(warning)}", err=True)
     if reader.initial_value is not None and to != reader.format:
         initial = json.dumps(reader.initial_value)
         click.echo(f"The initial value of its keys is {initial}: check it with --initial '{initial}'.", err=True)
+
+
+def _events_of_whole_file(reader: HistoryReader) -> Iterator[Event]:
+    """Yield the events to convert. Raises `BadInput` at the end if the file may be truncated, which a copy would hide."""
+    yield from reader.events_to_convert()
+    if reader.may_be_truncated and not reader.is_complete:
+        raise BadInput(
+            f"the last line of {reader.path} has no line break, so the file may be truncated, and a converted copy could "
+            "show a false violation: check the file itself, or add a line break at its end if it is complete"
+        )
 
 
 def _parse_initial(text: str | None) -> Any:

@@ -23,8 +23,8 @@ from rashomon.harness.history.formats.directories import is_history_of_run
 from rashomon.harness.history.formats.reader import STANDARD_INPUT, HistoryReader, open_history
 from rashomon.harness.history.values import visible
 
-_HTML_SUFFIXES = (".html", ".htm")
-_DOCTYPE = b"<!doctype html"
+_END_OF_TITLE = " – Rashomon</title>\n<style>".encode()
+_HEAD_BYTES = 65_536
 _STANDARD_OUTPUT = Path("/dev/stdout")
 _OPTIONS_OF_OUTPUT = ("history", "html", "as_json", "explain", "linearization", "trust")
 """The parameters that the command on the page omits. Whoever receives the page must decide on `--trust` themselves."""
@@ -61,8 +61,10 @@ def _problem(out: Path, history: Path) -> str:
     if not os.access(out, os.W_OK):
         return "this file is read-only: name another file"
     with out.open("rb") as file:
-        is_page = out.suffix.lower() in _HTML_SUFFIXES or file.read(len(_DOCTYPE)).lower() in (b"", _DOCTYPE)
-    return "" if is_page else "this file exists and is not an HTML page: name another file, such as report.html"
+        head = file.read(_HEAD_BYTES)
+    if head and _END_OF_TITLE not in head:
+        return "this file exists and is not a report of Rashomon: name another file, or remove this one first"
+    return ""
 
 
 def _is_same_file(first: Path, second: Path) -> bool:

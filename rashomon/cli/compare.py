@@ -57,7 +57,7 @@ def compare_command(runs: tuple[Path, ...], systems: tuple[str, ...], results: P
     rashomon compare lost-write --systems primary-backup,raft
     """
     out = console()
-    if len(runs) == 1 and not runs[0].is_dir():
+    if len(runs) == 1 and not find_campaign(runs[0]).is_dir():
         with interruptible() as interrupt:
             compare_systems(out, find_campaign(runs[0]), list(systems) or None, results, interrupt)
         return

@@ -70,6 +70,7 @@ _MAX_MESSAGE_TYPES = 12
 """The maximum number of rows in the summary's message table. The most frequent message types are shown."""
 # For this many runs of each case, the random options are generated again to report which combinations were skipped.
 _MAX_RESAMPLED_RUNS = 200
+_RESERVATION_SECONDS = 60.0
 _SLOW_PYTHON = (
     "This Python was built without optimizations, so runs take about 1.2 times as long. With pyenv, rebuild it: "
     f"PYTHON_CONFIGURE_OPTS=--enable-optimizations pyenv install --force {platform.python_version()}"
@@ -121,11 +122,21 @@ def explore_simulated(
         code, client_bugs = check_servers(cases, results, interrupt, fields) if runs_servers else (0, {})
         if code:
             return code
-        starts, notes = find_starts(cases, results) if seed is None else ([], [])
-        exploration = Exploration(cases, budget, jobs=parallel_jobs, first_seed=seed, starts=starts, executor=workers)
-        for case in exploration.cases:
-            case.client_bug = client_bugs.get(case.spec.system.name)
-        return explore_campaign(exploration, campaign, notes, results, interrupt, fields)
+        directory = make_results_directory(results, cases[0].campaign, "explore")
+        with locked(directory):
+            with locked(directory.parent, _RESERVATION_SECONDS):  # until the first `explore.json` reserves the seeds
+                starts, notes = find_starts(cases, results) if seed is None else ([], [])
+                exploration = Exploration(
+                    cases, budget, jobs=parallel_jobs, first_seed=seed, starts=starts, executor=workers
+                )
+                _save_unfinished(exploration, directory, datetime.now(UTC))
+            for case in exploration.cases:
+                case.client_bug = client_bugs.get(case.spec.system.name)
+            return explore_campaign(exploration, campaign, notes, results, directory, interrupt, fields)
+
+
+def _save_unfinished(exploration: Exploration, directory: Path, started: datetime) -> None:
+    write(directory, {**as_json(exploration, exploration.cases[0].spec.campaign, started), "interrupted": True})
 
 
 def _default_keys(system: str) -> dict[str, Any]:
@@ -167,16 +178,16 @@ def explore_campaign(
     source: Path,
     notes: Sequence[str],
     results: Path,
+    directory: Path,
     interrupt: threading.Event,
     fields: JsonFields,
 ) -> int:
     """Explore the cases of the campaign file `source`, printing and saving each new finding. Return the exit code.
 
-    `notes` say where the cases start.
+    `notes` say where the cases start, and `directory` is the exploration's own directory in `results`.
     """
     started = datetime.now(UTC)
     campaign = exploration.cases[0].spec.campaign
-    directory = make_results_directory(results, campaign, "explore")
     out = console()
     _print_plan(out, exploration, notes)
 
@@ -184,10 +195,7 @@ def explore_campaign(
         save_run(case, seed, new, results, interrupt)
         _print_findings(out, new)
 
-    def save_unfinished() -> None:
-        write(directory, {**as_json(exploration, campaign, started), "interrupted": True})
-
-    save = at_most_every(SAVE_SECONDS, save_unfinished)
+    save = at_most_every(SAVE_SECONDS, lambda: _save_unfinished(exploration, directory, started))
 
     def on_progress() -> None:
         display.update()
@@ -195,7 +203,7 @@ def explore_campaign(
 
     failure: RunFailed | None = None
     display = LiveDisplay(out, lambda: live_view(exploration), lambda: format_progress(exploration))
-    with locked(directory), display:
+    with display:
         try:
             exploration.run(interrupt, on_found, on_progress)
         except RunFailed as error:  # save the summary before raising the error

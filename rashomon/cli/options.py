@@ -57,13 +57,18 @@ class _Campaign(click.Path):
         self._or_system = or_system
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
-        from rashomon.harness.campaign.locate import find_campaign, locate_system
+        from rashomon.harness.campaign.locate import (
+            builtin_system_names,
+            find_campaign,
+            is_campaign_file,
+            locate_system,
+        )
         from rashomon.harness.sources import importable
 
         if mentions_database_url(str(value)) or str(value).startswith("sqlite:/"):
             raise BadInput("a database URL is a system, not a campaign: list it in a campaign file, as `systems: URL`")
         path = Path(str(super().convert(value, param, ctx)))
-        if self._or_system and not path.suffix and not path.exists():
+        if self._or_system and str(path) in builtin_system_names() and not is_campaign_file(path):
             path = Path(locate_system(str(path), Path()))
         path = find_campaign(path)
         if ctx is not None:

@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import errno
+import html
 import os
 from pathlib import Path
 
 import click
 
 from rashomon.cli.options import RESULTS, run_argument
+from rashomon.harness.checkers.run.stored_outcome import describe_lost_operations
 from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.files import reject_links
+from rashomon.harness.history.events import SavedHistory
+from rashomon.harness.history.formats.directories import RUN_HISTORY
 from rashomon.harness.report import write_report
+from rashomon.harness.report.run_directory import read_results
 
 
 @click.command("report")
@@ -18,13 +24,33 @@ from rashomon.harness.report import write_report
 def report_command(run_directory: Path) -> None:
     """Regenerate the HTML report of the run in the directory RUN, for example after upgrading Rashomon.
 
+    If the run's results or history have been damaged, its existing report is kept.
+
     Examples:
 
     \b
     rashomon run lost-write
     rashomon report results/latest
     """
+    _protect_earlier_report(run_directory)
     click.echo(str(write_report(run_directory)))
+
+
+def _protect_earlier_report(directory: Path) -> None:
+    """Raise `BadInput` if a run's results or history were damaged after its report was written from them."""
+    reject_links(directory)
+    report, history = directory / "report.html", directory / RUN_HISTORY
+    if not report.is_file():
+        return
+    problems: list[str] = []
+    read_results(directory, problems)
+    page = html.unescape(report.read_text("utf-8", errors="replace"))
+    damage = next((problem.partition(":")[0] for problem in problems if problem not in page), "")
+    if damage := damage or describe_lost_operations(directory, SavedHistory(history) if history.is_file() else ()):
+        raise BadInput(
+            f"{directory}: {damage}, so a new report would show less than the existing one, which was kept: to check the "
+            "history again, use `rashomon check`, or remove report.html to replace it anyway"
+        )
 
 
 @click.command("serve")

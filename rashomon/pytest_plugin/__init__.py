@@ -86,9 +86,8 @@ class _PlainImports:
 
 
 def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> None:
-    for notice in dict.fromkeys(getattr(sys.modules.get("rashomon.harness.api.campaigns"), "runner_notices", ())):
-        if not notice.startswith(" "):  # the output of Docker is indented
-            terminalreporter.write_line(f"rashomon: {notice}")
+    for notice in getattr(sys.modules.get("rashomon.harness.api.campaigns"), "runner_notices", ()):
+        terminalreporter.write_line(f"rashomon: {notice}")
     if (seed := config.option.rashomon_seed) is not None:
         terminalreporter.write_line(f"rashomon: to repeat these cases, use --rashomon-seed={seed}")
 

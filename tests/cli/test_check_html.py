@@ -132,7 +132,7 @@ def test_a_long_history_is_shown_around_its_first_finding():
     [
         ("history.html", "this is the history itself"),
         ("link.html", "this is the history itself"),
-        ("other.csv", "this file exists and is not an HTML page"),
+        ("other.csv", "this file exists and is not a report of Rashomon"),
         (".", "this is a directory"),
         ("missing/out.html", "there is no directory missing"),
         ("-", "name a file for the report"),

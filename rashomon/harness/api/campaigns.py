@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
+import sys
 import threading
 from collections.abc import Mapping, Sequence
 from os import PathLike, fspath
@@ -15,7 +16,7 @@ from pydantic import ValidationError
 from rashomon.harness.api.machine import public_errors, require_abilities, using_machine
 from rashomon.harness.campaign.case_names import matching_cases, without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campaign
-from rashomon.harness.campaign.locate import builtin_campaigns, find_campaign
+from rashomon.harness.campaign.locate import builtin_campaigns, find_campaign, is_campaign_file
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.clusters.capabilities import assuming_namespaces
 from rashomon.harness.database_url import hide_passwords
@@ -37,7 +38,7 @@ _log = logging.getLogger(__name__)
 Campaign = str | PathLike[str] | Mapping[str, Any]
 ClusterName = Literal["local", "docker", "simulated"]
 runner_notices: list[str] = []
-"""What a command would have said about the runner container. The pytest plugin prints it in its summary."""
+"""What this process has printed about the runner container. pytest captures that, so its summary repeats it."""
 
 
 def run(
@@ -152,8 +153,8 @@ def _load_cases(campaign: Campaign, base: Path, overrides: Overrides, only: str 
                 cases = parse_mapping(campaign, base, overrides)
         else:
             path = base / campaign
-            is_name = not path.is_file() and re.fullmatch(r"[\w-]+", fspath(campaign))
-            path = _builtin_campaign(fspath(campaign)) if is_name else find_campaign(path)
+            is_name = re.fullmatch(r"[\w-]+", fspath(campaign)) and not is_campaign_file(path)
+            path = _builtin_campaign(fspath(campaign), path) if is_name else find_campaign(path)
             directory = path.parent
             with importable(directory):
                 cases = load_campaign(path, overrides)
@@ -164,9 +165,9 @@ def _quote(argument: object) -> str:
     return hide_passwords(repr(argument))[:80]
 
 
-def _builtin_campaign(name: str) -> Path:
-    """Return the path of a built-in campaign, even if the current directory has a subdirectory of that name."""
-    return builtin_campaigns().get(name) or find_campaign(Path(name))
+def _builtin_campaign(name: str, path: Path) -> Path:
+    """Return the path of a built-in campaign, even if the current directory has something else of that name at `path`."""
+    return builtin_campaigns().get(name) or find_campaign(path if path.is_file() else Path(name))
 
 
 def parse_mapping(
@@ -203,11 +204,17 @@ def run_cases(cases: Sequence[RunSpec], directory: Path, results: Path) -> Campa
     __tracebackhide__ = True  # for pytest
     with public_errors():
         names = [case.system.name for case in cases]
-        if runner := runner_for_systems(names, [directory, results], runner_notices.append):
+        if runner := runner_for_systems(names, [directory, results], _show_runner_notice):
             from rashomon.harness.runner.calls import call
 
             return call(runner, _run_in_runner, cases, directory, results)
     return _run_here(cases, directory, results)
+
+
+def _show_runner_notice(notice: str) -> None:
+    if notice not in runner_notices and not notice.startswith(" "):  # the output of Docker is indented
+        runner_notices.append(notice)
+        print(f"rashomon: {notice}", file=sys.stderr, flush=True)
 
 
 def _run_in_runner(cases: Sequence[RunSpec], directory: Path, results: Path) -> CampaignResults:

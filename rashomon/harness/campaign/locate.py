@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -9,10 +10,13 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.harness.yaml_document import read_document
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import renamed, unknown_name
 
 BUILTIN_CAMPAIGNS = PACKAGE_DIRECTORY / "campaigns"
+DESCRIPTION_KEYS = ("run", "start", "http", "command", "client", "compose", "addresses")
+"""A system description has at least one of these keys."""
 
 
 def builtin_campaigns() -> dict[str, Path]:
@@ -20,20 +24,33 @@ def builtin_campaigns() -> dict[str, Path]:
     return {path.stem: path for path in sorted(BUILTIN_CAMPAIGNS.glob("*.yaml"))}
 
 
+def builtin_system_names() -> list[str]:
+    return [path.stem for path in BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")]
+
+
+def is_campaign_file(path: Path) -> bool:
+    """Return whether a file is a campaign or a description. A program or a directory does not hide a built-in name."""
+    with suppress(BadInput):
+        data = read_document(path).data if path.is_file() else None
+        return isinstance(data, dict) and any(key in data for key in ("systems", "cases", *DESCRIPTION_KEYS))
+    return False
+
+
 def find_campaign(path: Path) -> Path:
     """Resolve a campaign argument, which is either a path or the name of a built-in campaign such as `quickstart`.
 
     Raises `BadInput` if a bare name matches neither a file nor a built-in campaign.
     """
-    if path.exists():
-        return path
     campaigns = builtin_campaigns()
+    is_system = str(path) in PROTOCOLS or str(path) in builtin_system_names()
+    if is_campaign_file(path) if is_system or str(path) in campaigns else path.exists():
+        return path
     if old_name := renamed(path.stem, campaigns):
         raise BadInput(str(old_name))
     if path.suffix or len(path.parts) != 1:
         return path
     if path.name not in campaigns:
-        if path.name in PROTOCOLS or (BUILTIN_SYSTEMS_DIRECTORY / f"{path.name}.yaml").is_file():
+        if is_system:
             raise BadInput(
                 f"{path.name} is a system, not a campaign: list it in a campaign file, as `systems: {path.name}`"
             )

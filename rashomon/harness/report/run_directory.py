@@ -134,7 +134,7 @@ def _load_results(path: Path, problems: list[str]) -> dict[str, Any]:
         results = json.loads(text, object_hook=_rename_keys)
     except (ValueError, RecursionError):
         results = None
-    if isinstance(results, dict):
+    if isinstance(results, dict) and results:
         return results
     problems.append("results.json is damaged: use `rashomon check` to check the history again.")
     return {}

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.errors import RashomonError
+from rashomon.harness.history.events import SavedHistory
+from rashomon.harness.history.faults import find_injections
+from rashomon.harness.history.operations import count_operations
 from rashomon.harness.outcome import ExecutedRun, Tally, conclude, run_set_aside
 from rashomon.harness.report import ensure_index, write_index
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign_junit import record_run
 from rashomon.harness.runs.directories import campaign_directory, check_results_writable
+from rashomon.harness.runs.results import count_faults
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import RunSpec
 
@@ -118,6 +123,12 @@ def result_of(case: RunSpec, outcome: RunResult | RashomonError, directory: Path
     if isinstance(outcome, RunResult):
         return outcome
     stored = read_results(directory, [], case.model_dump(mode="json"))
+    if not stored.operations.by_function:  # on a full disk, only the history was written
+        with suppress(OSError):
+            history = SavedHistory(directory / "history.jsonl")
+            stored = replace(
+                stored, operations=count_operations(history), faults=count_faults(find_injections(history))
+            )
     return replace(stored, error=str(outcome), verdict="unknown", reason=f"the run failed: {outcome}")
 
 

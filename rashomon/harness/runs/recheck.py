@@ -14,7 +14,7 @@ from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.conditions import Circumstances, Conditions, decide
-from rashomon.harness.checkers.run.stored_outcome import stored_circumstances
+from rashomon.harness.checkers.run.stored_outcome import reject_shortened_history, stored_circumstances
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.validate import validate
@@ -50,6 +50,7 @@ def check_run(
         raise BadInput(str(error)) from error
     if problems := validate(events):
         raise BadInput(f"{history}: the history is malformed: {problems[0]}")
+    reject_shortened_history(history.parent, events)
     spec, format, missing = read_spec_of_any_format(history.parent)
     if format == 1:
         events = list(map(translate_event, events))

@@ -1,7 +1,7 @@
 """Decides where a simulated exploration starts, from the `explore.json` files of the campaign's earlier explorations.
 
 Each invocation writes only its own file, so explorations that run at the same time cannot damage each other's state.
-Only numbers are taken from these files.
+An exploration that is still running has reserved the seeds that it may use. Only numbers are taken from these files.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from rashomon.harness.explore.saved_searches import (
     digest_settings,
     read_searches,
 )
+from rashomon.harness.files import is_locked
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.sources import files_of_system, hash_command, source_of
 from rashomon.harness.spec.run import RunSpec
@@ -44,6 +45,7 @@ class _SavedCase(BaseModel):
     failed: list[_SavedSeed] = []
     failing_seeds: list[_Seed] = []
     next_seed: _Seed = 0
+    reserved_until: _Seed = 0
     generator: int = 1
     digests: Digests | None = None
     """None if the exploration cannot be resumed, because `--seed` chose its seeds or an earlier version saved it."""
@@ -63,8 +65,11 @@ def find_starts(cases: Sequence[RunSpec], results: Path) -> tuple[list[CaseStart
     directory = campaign_directory(results, cases[0].campaign)
     explorations, notes = read_searches(directory, "explore.json", _SavedExploration.model_validate_json)
     saved_by_name: dict[str, list[_SavedCase]] = {}
-    for _, exploration in explorations:
+    for path, exploration in explorations:
+        is_running = is_locked(path)
         for saved in exploration.cases:
+            if is_running:
+                saved.next_seed = max(saved.next_seed, saved.reserved_until)
             saved_by_name.setdefault(saved.case, []).append(saved)
     starts = []
     for case in cases:

@@ -11,6 +11,7 @@ The file is one JSON object::
                 "first_seed", "runs", "proving": runs with enough operations, "violations": runs with a finding,
                 "set_aside": the number of runs for each reason in rashomon.harness.outcome.SET_ASIDE,
                 "virtual_seconds", "next_seed": where the next exploration resumes,
+                "reserved_until": where another exploration begins while this one is running,
                 "regression_seeds": [{"seed": a seed that failed before, "verdict": its verdict now, or null}],
                 "outdated_seeds": the regression seeds that generated other runs when they failed,
                 "failing_seeds": the seeds that failed now, "digests": see rashomon.harness.explore.saved_searches,
@@ -40,6 +41,8 @@ from rashomon.simulation.explore.save import replay_command, shrink_command
 from rashomon.simulation.generate.run import GENERATOR_VERSION
 
 FORMAT = 1
+_SEEDS_WITHOUT_LIMIT = 10_000_000
+"""The number of seeds that an exploration reserves if only its time is limited."""
 
 
 def as_json(exploration: Exploration, campaign: str, started: datetime) -> dict[str, Any]:
@@ -57,11 +60,11 @@ def as_json(exploration: Exploration, campaign: str, started: datetime) -> dict[
         "verdict": exploration.outcome().verdict,
         "as_expected": all(case.tally.as_expected for case in cases),
         "consistency": consistency_as_json(exploration.consistency_tables()),
-        "cases": [_case_as_json(case) for case in cases],
+        "cases": [_case_as_json(case, exploration.budget.runs or _SEEDS_WITHOUT_LIMIT) for case in cases],
     }
 
 
-def _case_as_json(case: CaseResult) -> dict[str, Any]:
+def _case_as_json(case: CaseResult, max_runs: int) -> dict[str, Any]:
     tally = case.tally
     return {
         "case": case.spec.case,
@@ -74,6 +77,7 @@ def _case_as_json(case: CaseResult) -> dict[str, Any]:
         "reason": case.reason,
         "first_seed": case.first_seed,
         "next_seed": case.next_seed,
+        "reserved_until": case.first_seed + max_runs + sum(seed >= case.first_seed for seed in case.regression_seeds),
         "regression_seeds": [
             {"seed": seed, "verdict": case.regression_verdicts.get(seed)} for seed in case.regression_seeds
         ],

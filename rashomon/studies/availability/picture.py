@@ -21,6 +21,11 @@ def format_seconds(seconds: float) -> str:
     return f"{seconds:,.0f}" if seconds >= 10 or not seconds else f"{seconds:.{1 if seconds >= 1 else 2}f}"
 
 
+def is_chart(content: bytes) -> bool:
+    """Return whether `render_svg` has produced the content of a file."""
+    return "\n".join(_legend()).encode() in content
+
+
 def render_svg(title: str, estimates: Sequence[Estimate]) -> str:
     """Return the source of an SVG chart that shows the availability estimates."""
     bottom = _TOP + _ROW * len(estimates)

@@ -400,6 +400,7 @@ def test_reads_that_were_called_with_their_results_are_converted_without(tmp_pat
         (1, "read", "", None, None, "info"),
     ]
     source.write_text("\n".join(lines).replace(":ok, :f :read, :value 4", ":ok, :f :read, :value 6"))
+    converted.unlink()
     assert CliRunner().invoke(main, ["convert", str(source), str(converted), "--to", "jsonl"]).exit_code == 0
     assert short(open_history(converted).read().operations)[0] == (0, "read", "", 4, 6, "ok")
 

@@ -160,9 +160,10 @@ def test_a_transaction_without_an_end_may_have_happened(tmp_path: Path) -> None:
 def test_transactions_are_converted(tmp_path: Path, kind: str) -> None:
     (tmp_path / "table.csv").write_text(TABLE)
     for source in (tmp_path / "table.csv", write(tmp_path, "json", events(SKEW)), write(tmp_path, "edn", events(SKEW))):
-        completed = rashomon("convert", source, tmp_path / f"out.{kind}", "--to", kind)
+        out = source.with_name(f"{source.name}.{kind}")
+        completed = rashomon("convert", source, out, "--to", kind)
         assert completed.exit_code == 0, completed.output
-        first, again = check(source), check(tmp_path / f"out.{kind}")
+        first, again = check(source), check(out)
         assert again.statistics["strongest"] == first.statistics["strongest"]
         assert [finding.anomaly for finding in again.findings] == [finding.anomaly for finding in first.findings]
 

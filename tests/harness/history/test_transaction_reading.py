@@ -460,10 +460,10 @@ def test_the_operations_of_the_caller_keep_their_steps() -> None:
     ],
 )
 @pytest.mark.parametrize("end", ["", "\n"])
-def test_converting_warns_if_the_file_may_have_been_cut(tmp_path: Path, text: str, end: str) -> None:
+def test_converting_rejects_a_file_that_may_have_been_cut(tmp_path: Path, text: str, end: str) -> None:
     (tmp_path / "history").write_text(text + end if end else text.removesuffix("}"))
     converted = rashomon("convert", tmp_path / "history", tmp_path / "out", "--to", "edn")
-    assert converted.exit_code == 0
+    assert (converted.exit_code, (tmp_path / "out").exists()) == ((0, True) if end else (3, False))
     assert ("may be truncated" in converted.stderr) == (not end)
 
 

@@ -94,8 +94,8 @@ def test_a_value_can_be_recorded_in_the_completion(tmp_path: Path, calls: tuple[
     path = save(tmp_path, "h.edn", *edn(*calls))
     assert check(path).verdict == "valid"
     for format in ("jsonl", "csv", "edn"):
-        assert rashomon("convert", path, tmp_path / "converted", "--to", format).exit_code == 0
-        assert check(tmp_path / "converted").verdict == "valid", format
+        assert rashomon("convert", path, tmp_path / format, "--to", format).exit_code == 0
+        assert check(tmp_path / format).verdict == "valid", format
     wrong = [*calls[:-1], calls[-1].replace("5", "6")]
     assert check(save(tmp_path, "h.edn", *edn(*wrong))).verdict == "violation"
 

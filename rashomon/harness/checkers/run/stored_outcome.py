@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import mmap
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -17,7 +18,10 @@ from rashomon.harness.checkers.run.conditions import (
     Circumstances,
     decide,
 )
-from rashomon.harness.history.events import NEW_RESPONSE
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.events import NEW_RESPONSE, Event, SavedHistory
+from rashomon.harness.history.formats.directories import RUN_HISTORY
+from rashomon.harness.history.operations import count_operations
 from rashomon.harness.history.values import single_line
 
 
@@ -31,8 +35,26 @@ def stored_circumstances(directory: Path) -> Circumstances:
     return Circumstances(text("error"), (), text("tainted"), stored.get("interrupted") is True, text("client_bug"))
 
 
+def describe_lost_operations(directory: Path, events: Iterable[Event]) -> str:
+    """Return a sentence if a run's history has fewer operations than the run has counted, and otherwise an empty string."""
+    stored = _stored_results(directory).get("operations")
+    counts = [stored.get(outcome) for outcome in ("ok", "fail", "info")] if isinstance(stored, dict) else []
+    recorded = sum(count for count in counts if isinstance(count, int))
+    found = count_operations(events)
+    if (left := found.ok + found.fail + found.info) >= recorded:
+        return ""
+    return f"history.jsonl has only {left:,} of the {recorded:,} operations that the run recorded"
+
+
+def reject_shortened_history(directory: Path, events: Iterable[Event]) -> None:
+    """Raise `BadInput` if a run's history has lost operations, which could change the verdict either way."""
+    if loss := describe_lost_operations(directory, events):
+        raise BadInput(f"{directory}: {loss}: restore the file, or repeat the run with `rashomon replay`")
+
+
 def with_stored_conditions(result: CheckResult, directory: Path) -> CheckResult:
     """Return the result of checking a run's history with any model. It is not `valid` if the run missed a condition."""
+    reject_shortened_history(directory, SavedHistory(directory / RUN_HISTORY))
     stored = _stored_results(directory)
     doubts_findings = stored.get("unmet") in (STAYED_INSIDE, CALLS_WORKED, BALLAST_KEPT, RESPONSES_UNDERSTOOD)
     if result.verdict != "valid" and not doubts_findings:

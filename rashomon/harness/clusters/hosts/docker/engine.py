@@ -195,8 +195,7 @@ class Engine:
         return None
 
     def has_image(self, name: str) -> bool:
-        with _as_cluster_error(f"the image {name} could not be looked up"):
-            return bool(self._client.api.images(name))
+        return self.image_id(name) is not None
 
     def empty_image(self) -> str:
         """Return the name of an image without files, and create that image if necessary."""
