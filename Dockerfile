@@ -36,7 +36,7 @@ COPY rashomon/__init__.py rashomon/
 COPY rashomon/node/ rashomon/node/
 # The root file system is read-only in the cluster, so compile the bytecode now instead of at every start. COPY keeps
 # the permissions of the clone, where a restrictive umask may have made the files private.
-RUN chmod -R a+rX /app && python -m compileall -q . && mkdir /data && chown rashomon:rashomon /data
+RUN chmod -R a+rX /app && python -m compileall -q . && mkdir /data /shared && chown rashomon:rashomon /data /shared
 USER rashomon
 VOLUME /data
 EXPOSE 8000 8001

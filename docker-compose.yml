@@ -24,8 +24,10 @@ x-replica: &replica
   # The service n1 builds this image for all replicas. No registry has it.
   pull_policy: never
   environment:
-    # Protects the control ports from other programs on this machine. The harness reads the token from the containers.
-    RASHOMON_TOKEN: ${RASHOMON_TOKEN:-on-this-machine-only}
+    # A token protects the control ports from other programs on this machine. Unless the variable is set, the first replica
+    # to start generates one in the shared volume. The harness reads the token from the containers.
+    RASHOMON_TOKEN: ${RASHOMON_TOKEN:-}
+    RASHOMON_TOKEN_FILE: /shared/token
   mem_limit: 1g
   # A replica uses a thread for each waiting client, up to 300 threads in total.
   pids_limit: 600
@@ -34,6 +36,7 @@ x-replica: &replica
     - /tmp
   volumes:
     - /data
+    - shared:/shared
   cap_drop:
     - ALL
   security_opt:
@@ -57,6 +60,9 @@ x-replica: &replica
     timeout: 30s  # a slow machine must not make a working container unhealthy
     retries: 3
     start_period: 60s  # the first response can take long on a busy machine
+
+volumes:
+  shared:
 
 services:
   toxiproxy:

@@ -2,8 +2,9 @@
 
     RASHOMON_TOKEN=secret python -m rashomon.node --id n1 --port 20001 --control-port 20002 --data DIR
 
-All replicas of a cluster need the same token. The replica logs to standard error. If it exits with an error, its last
-line says why. The exit codes are:
+All replicas of a cluster need the same token. Instead, `RASHOMON_TOKEN_FILE` can name a file that they share, in which the
+first of them generates a token. The replica logs to standard error. If it exits with an error, its last line says why.
+The exit codes are:
 
 - 0: SIGTERM, SIGINT, `/control/shutdown`, or the end of standard input
 - 2 or 3: invalid arguments, or an unusable port, directory or token
@@ -20,15 +21,19 @@ import argparse
 import fcntl
 import logging
 import os
+import secrets
 import signal
 import sys
+import tempfile
 import threading
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from rashomon.node.protocol import replica_number
 
 TOKEN_VARIABLE = "RASHOMON_TOKEN"
+TOKEN_FILE_VARIABLE = "RASHOMON_TOKEN_FILE"
 PUBLIC_THREADS = 256
 CONTROL_THREADS = 32
 
@@ -152,11 +157,26 @@ def _replica_name(text: str) -> str:
 
 def _token() -> str:
     token = os.environ.get(TOKEN_VARIABLE, "")
+    if not token and (file := os.environ.get(TOKEN_FILE_VARIABLE)):
+        token = _shared_token(Path(file))
     if not token:
         raise BadArguments(f"{TOKEN_VARIABLE} is not set: set it to the secret token that protects the control port")
     if not (token.isascii() and token.isprintable()):
         raise BadArguments(f"{TOKEN_VARIABLE} must consist of printable ASCII characters: it is sent in a header")
     return token
+
+
+def _shared_token(path: Path) -> str:
+    """Return the token in a file, and generate it if no other replica has done so yet."""
+    try:
+        with tempfile.NamedTemporaryFile("w", encoding="ascii", dir=path.parent) as draft, suppress(FileExistsError):
+            draft.write(secrets.token_hex(16))
+            draft.flush()
+            os.fsync(draft)
+            path.hardlink_to(draft.name)  # unlike a rename, this never replaces the token of another replica
+        return path.read_text("utf-8", errors="replace").strip()
+    except OSError as error:
+        raise BadArguments(f"cannot keep a token in {path} ({error.strerror}): set {TOKEN_VARIABLE}") from error
 
 
 def _lock_directory(directory: Path) -> Path:

@@ -159,7 +159,8 @@ class Description(BaseModel):
         default=[],
         description="The hosts outside a `compose` project whose data a test may change, as `host` or `host:port`, with `*` as "
         "a wildcard. Without an entry, connections to this machine and to outside databases, caches and brokers are blocked. "
-        "`localhost` allows `network_mode: host`, and a path allows that mount of a Unix socket.",
+        "`localhost` allows `network_mode: host`, a path allows that mount or disk, and `image:NAME:TAG` allows a build to "
+        "replace that image.",
     )
     setup: str = Field(
         default="",
@@ -409,9 +410,9 @@ class Description(BaseModel):
     @classmethod
     def _has_hosts(cls, entries: list[str]) -> list[str]:
         for entry in entries:
-            if not re.fullmatch(r"[\w.*-]+(:\d{1,5})?|/.*", entry):
+            if not re.fullmatch(r"[\w.*-]+(:\d{1,5})?|/.*|image:\S+", entry):
                 raise ValueError(
-                    "each entry must be a host, host:port or an absolute path, such as db.example.com:5432"
+                    "each entry must be a host, host:port, an absolute path or image:NAME:TAG, such as db.example.com:5432"
                 )
         return entries
 

@@ -7,6 +7,7 @@ import json
 import re
 import tempfile
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -231,6 +232,18 @@ def test_a_closed_client_link_counts_as_refused_if_the_container_is_unreachable(
     assert {outcome for outcome in ("refused", "closed", "timeout") if expect_failure(outcome).meets(ping)} == met
 
 
-def test_the_default_token_is_disclosed() -> None:
-    default = SERVICES["n1"]["environment"]["RASHOMON_TOKEN"].removeprefix("${RASHOMON_TOKEN:-").removesuffix("}")
-    assert f"`{default}`" in (ROOT / "SECURITY.md").read_text("utf-8")
+def test_replicas_without_a_token_generate_one_for_their_cluster(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert SERVICES["n1"]["environment"] == {
+        "RASHOMON_TOKEN": "${RASHOMON_TOKEN:-}",
+        "RASHOMON_TOKEN_FILE": "/shared/token",
+    }
+    monkeypatch.setenv("RASHOMON_TOKEN", "")
+    tokens = []
+    for cluster in ("first", "second"):
+        monkeypatch.setenv("RASHOMON_TOKEN_FILE", str(tmp_path / cluster))
+        with ThreadPoolExecutor(5) as replicas:
+            (token,) = set(replicas.map(lambda _: replica_main._token(), range(5)))
+        tokens.append(token)
+    assert tokens[0] != tokens[1] and len(tokens[0]) == 32

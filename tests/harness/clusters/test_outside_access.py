@@ -60,21 +60,53 @@ def test_a_mounted_socket_needs_an_entry(tmp_path, path, mount):
 
 
 def test_a_copied_directory_and_sockets_without_data_need_no_entry(tmp_path):
-    for path in ("copied/redis.sock", "docker.sock", "code/.git/monitor", "agent.1"):
+    for path in ("copied/redis.sock", "code/.git/monitor", "agent.1"):
         make_socket(tmp_path / path)
-    mounts = ["copied:/a:rw", "docker.sock:/b:rw", "code:/c:ro", "agent.1:/d:rw"]
-    assert check_outside_access(file_of(tmp_path, volumes=[f"{tmp_path}/{mount}" for mount in mounts]), []) == []
+    mounts = [f"{tmp_path}/{mount}" for mount in ("copied:/a:rw", "code:/c:ro", "agent.1:/d:rw")]
+    others = ["/run/media/ann/uploads:/e:rw", "data:/f:rw", "/anonymous", "/etc/ssl:/g:ro"]
+    assert check_outside_access(file_of(tmp_path, volumes=[*mounts, *others], devices=["/dev/fuse"]), []) == []
 
 
-def test_each_writable_original_is_named(tmp_path):
-    copied = ["/run/media/ann/uploads:/a:rw", f"{tmp_path}/data:/b:rw", "data:/c:rw", "/anonymous"]
-    originals = ["/var/log/shop:/d:rw", {"type": "bind", "source": "/tmp", "target": "/e"}, "/etc/ssl:/f:ro"]
-    assert warn_of_originals(file_of(tmp_path, volumes=[*copied, *originals]), []) == snapshot(
-        [
-            "api can change /var/log/shop on this machine, which is not copied for the test: mount it with `:ro`, or use a volume",
-            "api can change /tmp on this machine, which is not copied for the test: mount it with `:ro`, or use a volume",
-        ]
-    )
+def assert_changes_original(file, entry):
+    with pytest.raises(ClusterError) as error:
+        check_outside_access(file, ["other"])
+    assert f"add `outside_hosts: [{entry}]`" in str(error.value)
+    keys = {"client": "client.py:Client", "compose": "compose.yml", "replicas": ["api"], "outside_hosts": [entry]}
+    check_outside_access(file, Description.model_validate(keys).outside_hosts)
+
+
+@pytest.mark.parametrize(
+    ("keys", "entry"),
+    [
+        ({"volumes": ["/var/log/shop:/d:rw"]}, "/var/log/shop"),
+        ({"volumes": ["/etc/shop.conf:/shop.conf:z"]}, "/etc/shop.conf"),
+        ({"volumes": [{"type": "bind", "source": "/usr/local/var/mysql", "target": "/e"}]}, "/usr/local/var/mysql"),
+        ({"devices": ["/dev/sdb1:/dev/data:rwm"]}, "/dev/sdb1"),
+        ({"devices": [{"source": "/dev/nvme1n1", "target": "/dev/data"}]}, "/dev/nvme1n1"),
+    ],
+)
+def test_a_writable_original_needs_an_entry(tmp_path, keys, entry):
+    assert_changes_original(file_of(tmp_path, **keys), entry)
+
+
+def test_the_home_directory_needs_an_entry(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    assert_changes_original(file_of(tmp_path / "shop", volumes=[f"{tmp_path}:/home:rw"]), str(tmp_path))
+
+
+@pytest.mark.parametrize("source", ["home/.docker/run/docker.sock", "home/.docker", "home", "link"])
+def test_the_socket_of_the_engine_needs_an_entry_even_if_it_is_read_only(tmp_path, source):
+    make_socket(tmp_path / "home/.docker/run/docker.sock")
+    (tmp_path / "link").symlink_to("home/.docker/run/docker.sock")
+    assert_changes_original(file_of(tmp_path, volumes=[f"{tmp_path}/{source}:/s:ro"]), f"{tmp_path}/{source}")
+
+
+def test_the_time_zone_is_mounted_read_only(tmp_path):
+    file = file_of(tmp_path, volumes=["/etc/localtime:/etc/localtime:rw"])
+    assert check_outside_access(file, []) == []
+    assert separate(file.config, tmp_path, "api")[0]["services"]["api"]["volumes"] == [
+        "/etc/localtime:/etc/localtime:ro"
+    ]
 
 
 def test_jobs_and_services_in_the_default_network_get_a_holder(tmp_path):
@@ -120,7 +152,7 @@ def test_a_stage_is_not_an_image(tmp_path):
     (tmp_path / "Dockerfile").write_text("FROM python AS base\nFROM base\nCOPY --from=base /a /a\n")
     (tmp_path / "compose.yml").write_text("services: {api: {build: .}, base: {build: base, image: base}}")
     services = {"api": {"build": "."}, "base": {"build": "base", "image": "base"}}
-    assert warn_of_originals(ComposeFile(tmp_path / "compose.yml", {"services": services}, [], {}), []) == []
+    assert check_outside_access(ComposeFile(tmp_path / "compose.yml", {"services": services}, [], {}), []) == []
 
 
 def test_a_missing_directory_is_named(tmp_path):
@@ -129,13 +161,12 @@ def test_a_missing_directory_is_named(tmp_path):
 
 
 @pytest.mark.parametrize("dockerfile", ["FROM shop-base\n", "FROM python\nCOPY --from=shop-base /a /a\n"])
-def test_an_image_that_another_service_uses_keeps_its_name_with_a_warning(tmp_path, dockerfile):
+def test_an_image_that_another_service_uses_needs_an_entry(tmp_path, dockerfile):
     (tmp_path / "Dockerfile").write_text(dockerfile)
     (tmp_path / "compose.yml").write_text("services: {api: {build: .}, base: {build: base, image: shop-base}}")
     services = {"api": {"build": "."}, "base": {"build": "base", "image": "shop-base"}}
-    assert warn_of_originals(ComposeFile(tmp_path / "compose.yml", {"services": services}, [], {}), []) == snapshot(
-        ["the test rebuilds your image shop-base:latest, because a Dockerfile of the project uses it by that name"]
-    )
+    file = ComposeFile(tmp_path / "compose.yml", {"services": services}, [], {})
+    assert_changes_original(file, "image:shop-base:latest")
 
 
 @pytest.mark.parametrize(

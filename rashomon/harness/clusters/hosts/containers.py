@@ -104,7 +104,8 @@ class Containers(Host):
             if container.state == "paused":
                 self.engine.call("unpause", container)
         if parts:
-            tokens = [container.token for container in containers.values() if container.token]
+            # A replica that was created but never started has no token yet, and will share the one that it generates.
+            tokens = [container.token for container in containers.values() if container.token or container.token_file]
             compose.up(project, parts, {"RASHOMON_TOKEN": tokens[0] if tokens else secrets.token_hex(16)})
             containers = self.engine.containers()
         self._containers = {part: containers[part] for part in self._parts}

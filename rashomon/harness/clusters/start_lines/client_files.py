@@ -14,8 +14,6 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.networks.namespaces import Namespaces
 from rashomon.harness.clusters.start_lines.views import PrivateViews
-from rashomon.harness.errors import announce
-from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.executables.command_launcher import SHARED_DIRECTORY
 from rashomon.harness.systems.place import ProgramEnded
 from rashomon.harness.systems.system import System
@@ -27,7 +25,7 @@ def give_clients_private_files(
     """Make a network start its clients in private views, if their kind needs that. Only start lines have `data_paths`."""
     client = system.client_interface
     if client and client.private_directory:
-        clients = _PrivateClients(network, children, client, client.private_directory, data_paths)
+        clients = _PrivateClients(network, children, client.private_directory, data_paths)
         network.run_private_clients = clients.run
 
 
@@ -35,7 +33,6 @@ def give_clients_private_files(
 class _PrivateClients:
     network: Namespaces
     children: Children
-    client: ClientInterface
     project: Path
     data_paths: Sequence[str] | None
 
@@ -44,7 +41,7 @@ class _PrivateClients:
         return self.data_paths is not None
 
     def run(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
-        """Like `ClusterNetwork.run_clients`. On a machine without overlays, a description still runs, after a warning."""
+        """Like `ClusterNetwork.run_clients`. Raises `ClusterError` on a machine without overlays."""
         try:
             return self._run_in_view(member, command, variables)
         except ProgramEnded as error:
@@ -52,12 +49,12 @@ class _PrivateClients:
             if is_only_slow or self._has_start_lines:
                 raise
             reason = str(error)
-        socket_path = self.network.spawn_clients(member, command, variables)  # raises unless the view was at fault
-        problem = f"the client program cannot get private files here ({reason})"
-        if self.client.is_guessed:
-            raise ClusterError(f"{problem}, so no example was tried")
-        announce(f"{problem}, so it can change your files and reach your Unix sockets")
-        return socket_path
+        # The launcher runs no command before it is asked to. It starts unless the view was not the cause.
+        self.network.spawn_clients(member, command, variables)
+        raise ClusterError(
+            f"the client program cannot get private files here ({reason}), and could change your own: use a directory or "
+            "a machine that allows overlay mounts, or write a client class"
+        )
 
     def _run_in_view(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
         views = PrivateViews(self.children.directory, self.project, self.data_paths or (), self._has_start_lines)

@@ -128,7 +128,7 @@ class ComposeService:
             return None
         return (
             f"{self.name} mounts the container engine's socket, so it can start, stop and change containers outside the "
-            "test, and undo faults. If the test does not need this service, give it a profile."
+            "test, and undo faults. A test therefore rejects it: give it a profile, or list the mount in `outside_hosts`."
         )
 
     @property

@@ -159,15 +159,15 @@ def test_a_command_reaches_only_the_replicas(trial, directories, monkeypatch, re
     assert not (trial.folder / ".history").exists()
 
 
-def test_without_overlays_a_description_runs_with_a_warning_and_no_example_is_tried(trial, tmp_path):
+def test_without_overlays_no_command_runs(trial, tmp_path):
     trial.prefix = on_overlays(tmp_path, trial.place, trial.place)  # the kernel stacks at most two
     verdict, output = run(trial, RUN)
-    assert verdict == "valid", output
-    assert snapshot("so it can change your files and reach your Unix sockets") in wording(output)
+    assert verdict == "unknown", output
+    assert snapshot("cannot get private files here") in wording(output)
 
     (trial.place / "README.md").write_text("./kv localhost put foo bar\n./kv localhost get foo\n")
     code, output = trial.run(
         "init", "--name", "new", "--run", RUN["run"], "--examples", "README.md", "--command", "./kv"
     )
     assert code != 0
-    assert snapshot("so no example was tried") in wording(output)
+    assert snapshot("cannot get private files here") in wording(output)

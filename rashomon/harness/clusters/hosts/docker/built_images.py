@@ -17,7 +17,7 @@ _COPIED_FROM = re.compile(r"(?:--|[=,])from=([^\s,]+)")
 
 def private_names(file: ComposeFile) -> dict[str, str]:
     """Return the test's name for each image that the file builds, by the user's name with its tag."""
-    built = _built_images(file)
+    built = set(_image_by_builder(file).values())
     renamed = built - _bases(file) if len(built) > 1 else built
     private_by_image: dict[str, str] = {}
     for image in sorted(renamed):
@@ -42,16 +42,14 @@ def without_publishing(build: str | Mapping[str, Any]) -> str | dict[str, Any]:
     return build if isinstance(build, str) else {key: build[key] for key in build if key not in _PUBLISHING_KEYS}
 
 
-def describe_replaced_images(file: ComposeFile) -> list[str]:
-    """Return a warning for each image that is built under the user's name."""
-    return [
-        f"the test rebuilds your image {image}, because a Dockerfile of the project uses it by that name"
-        for image in sorted(_built_images(file) - private_names(file).keys())
-    ]
+def replaced_images(file: ComposeFile) -> dict[str, str]:
+    """Return each image that has to be built under the user's name, by the service that builds it."""
+    private_by_image = private_names(file)
+    return {name: image for name, image in _image_by_builder(file).items() if image not in private_by_image}
 
 
-def _built_images(file: ComposeFile) -> set[str]:
-    return {_with_tag(_image_of(file, name)) for name, service in file.services.items() if "build" in service}
+def _image_by_builder(file: ComposeFile) -> dict[str, str]:
+    return {name: _with_tag(_image_of(file, name)) for name, service in file.services.items() if "build" in service}
 
 
 def _image_of(file: ComposeFile, name: str) -> str:

@@ -41,6 +41,8 @@ _SYSTEM_DIRECTORIES = (
 """Services mount these directories and their content to reach the machine, so a copy would be useless."""
 _USERS_DIRECTORIES = ("/run/media", "/var/run/media", "/usr/home", "/usr/src", "/usr/local/src")
 """The parts of the system directories in which users keep their own files."""
+_ONLY_READ = ("/etc/localtime", "/etc/timezone", "/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
+"""Files that are often mounted without `:ro`, and work as well with it."""
 _WITHOUT_DATA = ("/etc", "/proc", "/sys", "/usr/share", "/var/log", "/run/secrets", "/docker-entrypoint-initdb.d")
 """The directories of a container in which no database keeps its data."""
 
@@ -215,6 +217,8 @@ def _with_copies(volume: Any, service: str, file: ComposeFile, volumes: dict[str
 
     Runs therefore neither change the user's files nor see the data of earlier runs.
     """
+    if str((mount := _parse_mount(volume)).source) in _ONLY_READ and mount.target:
+        return f"{mount.source}:{mount.target}:ro"
     path, target = _written_path(volume, file)
     if path is None or os.path.isfile(path):  # noqa: PTH113 (the user may be unable to enter its parent)
         return volume
@@ -316,7 +320,7 @@ def _parse_mount(volume: Any) -> ParsedMount:
     else:
         source, target = volume.get("source", ""), volume["target"]
         is_written = volume["type"] == "bind" and not volume.get("read_only", False)
-    return ParsedMount(Path(source), target, is_written)
+    return ParsedMount(Path(source), target, is_written and source not in _ONLY_READ)
 
 
 def _has_user_data(path: Path, file: ComposeFile) -> bool:

@@ -8,7 +8,7 @@ import re
 import tarfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property, partial
 from http import HTTPStatus
@@ -26,6 +26,7 @@ from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
+from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import root_cause_message
 from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.death import last_lines
@@ -36,6 +37,8 @@ LABEL = "rashomon.part"
 PROJECT, SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 WORKING_DIRECTORY = "com.docker.compose.project.working_dir"
 """The label in which compose records the directory of a container's compose file."""
+_MAX_TOKEN_BYTES = 1024
+_TOKEN_SECONDS = 20.0
 _EMPTY_IMAGE = "rashomon-empty"
 _DEFAULT_CHECK_INTERVAL_NS = 30 * 10**9
 _COPIED = "/copied"
@@ -60,7 +63,8 @@ class Container:
     addresses: Mapping[str, str]
     """The container's IP address in each Docker network. The addresses are empty while the container is down."""
     token: str
-    """The RASHOMON_TOKEN of a replica; empty for the proxy server."""
+    """The token of a replica; empty for the proxy server. Only `Engine.containers` reads it from `token_file`."""
+    token_file: str = field(default="", kw_only=True)
     health_failure: str | None = None
     """Why the latest health check failed. None unless the container is unhealthy, and None if the check timed out."""
     started: str = ""
@@ -211,7 +215,7 @@ class Engine:
         """
         with _as_cluster_error("the containers could not be listed"):
             listed = self._client.api.containers(all=True, filters={"label": LABEL})
-            containers = [self.container(entry["Id"]) for entry in listed]
+            containers = [self._with_token(self.container(entry["Id"])) for entry in listed]
         projects = sorted({container.project for container in containers})
         if len(projects) > 1:
             raise ClusterError(
@@ -219,6 +223,17 @@ class Engine:
                 f"take one down with `docker compose -p {projects[-1]} down -v`"
             )
         return {container.part: container for container in containers}
+
+    def _with_token(self, container: Container) -> Container:
+        """Add the token that the replicas of `docker compose up` have generated. They may only just have started."""
+        if container.token or not container.token_file:
+            return container
+
+        def read() -> str:
+            return self.read_file(container, container.token_file, _MAX_TOKEN_BYTES).decode().strip()
+
+        wait_until(lambda: bool(read()) or self.container(container.id).state != "up", _TOKEN_SECONDS)
+        return replace(container, token=read())
 
     def project_directories(self) -> list[str]:
         """Return the directories of the docker-compose.yml files that have containers, whether running or not."""
@@ -439,6 +454,7 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
     state, check = raw["State"], raw["Config"].get("Healthcheck") or {}
     form, *command = check.get("Test") or ["NONE"]
     first_check_ns = check.get("StartPeriod", 0) + (check.get("Interval") or _DEFAULT_CHECK_INTERVAL_NS)
+    variables = dict(entry.partition("=")[::2] for entry in raw["Config"]["Env"] or ())
     return Container(
         id=raw["Id"],
         part=labels.get(LABEL) or labels[SERVICE],
@@ -458,7 +474,8 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
         stop_seconds=raw["Config"].get("StopTimeout"),
         ports={int(inside.partition("/")[0]): int(outside[0]["HostPort"]) for inside, outside in bindings.items()},
         addresses={name: str(network["IPAddress"]) for name, network in raw["NetworkSettings"]["Networks"].items()},
-        token=dict(entry.partition("=")[::2] for entry in raw["Config"]["Env"] or ()).get("RASHOMON_TOKEN", ""),
+        token=variables.get("RASHOMON_TOKEN", ""),
+        token_file=variables.get("RASHOMON_TOKEN_FILE", ""),
         health_failure=_health_failure(state.get("Health") or {}),
     )
 

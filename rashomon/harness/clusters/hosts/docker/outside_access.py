@@ -1,5 +1,5 @@
-"""Finds the ways out of a Compose project that `executables/outside_guard.py` cannot see: another network namespace, a Unix
-socket of this machine, and a writable mount without a copy.
+"""Finds the ways in which a Compose project could change something of the user, and which `executables/outside_guard.py`
+cannot see: another network namespace, a Unix socket of this machine, a writable mount without a copy, and a build.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.hosts.docker.built_images import describe_replaced_images
+from rashomon.harness.clusters.hosts.docker.built_images import replaced_images
 from rashomon.harness.clusters.hosts.docker.compose_project import exists, is_users_path, original_mounts
 from rashomon.harness.errors import announce
 from rashomon.harness.systems.compose.file import ComposeFile
@@ -27,6 +27,10 @@ _OF_STORE = re.compile(rf"(?i)(?<![a-z])(PGSQL|pgbouncer|cloudsql|{_STORE_NAMES}
 _WITHOUT_DATA = re.compile(r"(?i)\b(ssh|agent|X11|wayland|pulse|dbus|bus|systemd|dev/log)\b")
 _SOCKET_DIRECTORY = re.compile(rf"(/var)?/run/(pgbouncer|{_STORE_NAMES})\b")
 _SHARED_DIRECTORIES = ("/", "/tmp", "/dev", "/run", "/var/run")
+_DISK = re.compile(r"/dev/(disk/|mapper/|nvme|[shv]d[a-z]|xvd|md\d|mmcblk)")
+"""The usual names of disks, since the runner container cannot look at the devices."""
+_ENGINE_SOCKET_DEPTH = 3
+"""Docker Desktop has its socket at ~/.docker/run/docker.sock."""
 _MAX_SEARCHED_ENTRIES = 50_000
 
 
@@ -36,15 +40,19 @@ class OutsideAccess(NamedTuple):
     """The entry of `outside_hosts` that allows the access."""
     description: str
     """A predicate for the service, such as `has network_mode: host`."""
+    remedy: str = "remove that"
 
 
 def check_outside_access(file: ComposeFile, allowed: Sequence[str]) -> list[OutsideAccess]:
-    """Return the ways in which services can reach outside servers unnoticed. Raises `ClusterError` unless all are allowed."""
+    """Return the ways in which services can reach outside servers unnoticed.
+
+    Raises `ClusterError` if the project could change anything of the user that is not allowed.
+    """
     accesses = [*_shared_networks(file), *_mounted_sockets(file)]
-    for access in accesses:
+    for access in [*accesses, *_changed_originals(file)]:
         if not any(fnmatchcase(access.target, pattern) for pattern in allowed):
             raise ClusterError(
-                f"{access.service} {access.description}, so it could change data outside the test: remove that from "
+                f"{access.service} {access.description}, so it could change data outside the test: {access.remedy} in "
                 f"{file.path}, give the service a profile, or, if the test may change that data, add "
                 f"`outside_hosts: [{access.target}]` to the description"
             )
@@ -52,27 +60,40 @@ def check_outside_access(file: ComposeFile, allowed: Sequence[str]) -> list[Outs
 
 
 def warn_of_originals(file: ComposeFile, accesses: Sequence[OutsideAccess]) -> list[str]:
-    """Show and return a warning for everything of the user that a test can change. The engine's socket has its own."""
-    warnings = [
-        f"{name} can change {mount.source} on this machine, which is not copied for the test: mount it with `:ro`, or "
-        "use a volume"
-        for name in file.services
-        for mount in original_mounts(file, name)
-        if mount.is_written and not _is_socket(mount.source)
-    ]
-    warnings += [
-        f"{access.service} {access.description}, and its effects there are not observed" for access in accesses
-    ]
+    """Show and return a warning for each allowed access, and for each directory that Docker creates in the project."""
+    warnings = [f"{access.service} {access.description}, and its effects there are not observed" for access in accesses]
     warnings += [
         f"{name} mounts {mount.source}, which does not exist, so Docker creates it as an empty directory"
         for name in file.services
         for mount in original_mounts(file, name)
         if mount.source.is_relative_to(file.path.parent) and not exists(mount.source)
     ]
-    warnings += describe_replaced_images(file)
     for warning in warnings:
         announce(warning)
     return warnings
+
+
+def _changed_originals(file: ComposeFile) -> Iterator[OutsideAccess]:
+    """Yield the ways in which services can change the user's files, disks, containers and images."""
+    for name, service in file.services.items():
+        for source, _, is_written in original_mounts(file, name):
+            if _has_engine_socket(source):  # even in a read-only mount
+                yield OutsideAccess(name, str(source), f"can control the container engine through the mount {source}")
+            elif is_written and not _is_socket(source):
+                description = f"can write to {source} of this machine, which is not copied for the test"
+                yield OutsideAccess(name, str(source), description, "use `:ro` or a volume")
+        for device in service.get("devices") or ():
+            path = device["source"] if isinstance(device, dict) else device.partition(":")[0]
+            if _DISK.match(path) or Path(path).is_block_device():
+                yield OutsideAccess(name, path, f"has the disk {path} of this machine")
+    for name, image in replaced_images(file).items():
+        description = f"would replace your image {image}, which another Dockerfile of the project uses by that name"
+        yield OutsideAccess(name, f"image:{image}", description, "build that image yourself, and remove `build`")
+
+
+def _has_engine_socket(source: Path) -> bool:
+    paths = [source, source.resolve(), *_special_files(source, _ENGINE_SOCKET_DEPTH)]
+    return source == Path("/") or any(ENGINE_SOCKET.search(str(path)) for path in paths)
 
 
 def _shared_networks(file: ComposeFile) -> Iterator[OutsideAccess]:
