@@ -32,6 +32,7 @@ from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, Clie
 from rashomon.harness.sources import is_description_path, short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.external_loader import reject_ignored_keys
 from rashomon.harness.text import counted
 
 if TYPE_CHECKING:
@@ -61,6 +62,7 @@ def check_client_command(system: str, results: Path) -> None:
         raise BadInput("a database URL uses a built-in client, which needs no check: try `rashomon isolation URL`")
     if not is_description_path(name):
         raise BadInput(f"{system} is not an external system: name a system description, such as redis.yaml")
+    reject_ignored_keys(name)
     workload = default_workload(make_system(name), None)
     if problem := workload_rules(workload.name).problem_of_client_check(system):
         raise BadInput(problem)

@@ -59,6 +59,7 @@ def up_command(
     """
     from rashomon.harness.campaign.locate import locate_system  # slow to import
     from rashomon.harness.systems.by_name import make_system
+    from rashomon.harness.systems.external_loader import reject_ignored_keys
 
     if port and not recording:
         raise BadInput("--port is the port of a recording: add --record FILE, or remove --port")
@@ -71,6 +72,7 @@ def up_command(
             instance = make_system(name)
         except UnknownName as error:
             raise BadInput(str(error)) from error
+        reject_ignored_keys(name)
         kind, size = instance.detached_cluster(cluster, replicas)
         if recording:
             from rashomon.cli.record import record

@@ -103,7 +103,7 @@ def explore_command(
     """
     with json_output("explore", print_json) as fields:
         with loading_campaign(campaign, results, dry_run):
-            entries = campaign_entries(campaign) if names_external_system(campaign) else []
+            entries = campaign_entries(campaign, cluster is not None) if names_external_system(campaign) else []
             cases = _cases_in_virtual_time(campaign, entries, only, cluster, dry_run)
             if cases is None:
                 from rashomon.cli.explore_real import MINUTES, explore_real, select_subjects  # not on Windows

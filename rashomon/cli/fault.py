@@ -70,8 +70,6 @@ def _command_for(name: str, fault: type[Fault], default_cluster: str | None) -> 
         options = {info.alias or key: values[key] for key, info in fields.items() if values[key] is not None}
         injected = detached_faults.inject(cluster, name, options, print_notice)
         print_fault("injected", injected)
-        for warning in injected.get("warnings", ()):
-            print_notice(f"warning: {warning}")
         if not injected["effective"]:
             sys.exit(EXIT_UNKNOWN)
 

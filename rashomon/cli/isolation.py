@@ -23,6 +23,7 @@ from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.external_loader import reject_ignored_keys
 from rashomon.harness.systems.software import require_software
 from rashomon.node.registry import UnknownName
 from rashomon.studies.interleavings import ANOMALIES, Interleavings, LevelResult
@@ -140,6 +141,7 @@ def _find_system(name: str) -> ExternalSystem:
         system = cast(ExternalSystem, make_system(name))
     except UnknownName as error:
         raise BadInput(str(error)) from error
+    reject_ignored_keys(name)
     if system.methods is not None and "transaction" not in system.methods:
         raise BadInput(
             f"{system.client_kind.client_name} has no method `transaction(self, steps)`: add one that executes steps such as "

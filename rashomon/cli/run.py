@@ -30,7 +30,13 @@ from rashomon.cli.output.json_document import JsonFields, json_option, json_outp
 from rashomon.cli.output.terminal import console
 from rashomon.faults.targets import targets_in
 from rashomon.harness.campaign.case_names import without_seed
-from rashomon.harness.campaign.load import Overrides, describes_system, load_campaign, load_description
+from rashomon.harness.campaign.load import (
+    Overrides,
+    describes_system,
+    load_campaign,
+    load_description,
+    reject_ignored_overrides,
+)
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -101,7 +107,9 @@ def run_command(
         with loading_campaign(campaign, results, dry_run):
             is_description = describes_system(campaign)
             load = load_description if is_description else load_campaign
-            cases = select_cases(load(campaign, overrides), only)
+            cases = load(campaign, overrides)
+            reject_ignored_overrides(overrides, cases)
+            cases = select_cases(cases, only)
         if dry_run:
             fields["planned"] = [case.model_dump(mode="json") for case in cases]
             for case in cases:

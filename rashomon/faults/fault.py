@@ -228,8 +228,8 @@ class Fault(ABC):
         return isolation.isolate(stated["target"])
 
     def ignored_options(self, run: RunContext) -> dict[str, str]:
-        """Return the options that have no effect in this run, given the other options. The user is warned of those that
-        are stated. The result may include the schedule's `for_seconds`.
+        """Return the options that have no effect in this run, given the other options. Stating such an option is an
+        error. The result may include the schedule's `for_seconds`.
 
         Each value continues the sentence "`option` has no effect", as in "without `rolling`: add `rolling: true`".
         """

@@ -137,14 +137,17 @@ class TestTranslation:
         (case,) = cases_of(f"test --node-count {nodes} --nemesis {','.join(VARIANTS_BY_FAULT)}")
         assert len(case.allowed_faults) == faults
 
-    def test_options_without_effect_get_a_remark(self) -> None:
-        line = "test --dry-run --bin node -w echo --node-count 1 --key-count 2 --no-ssh --password secret"
+    @pytest.mark.parametrize("flags", ["--key-count 2", "--nemesis partition --node-count 1", "--topology line"])
+    def test_a_setting_that_the_test_would_lack_is_rejected(self, flags: str) -> None:
+        result = maelstrom(f"test --dry-run --bin node -w echo {flags}")
+        assert (result.exit_code, "has no effect" in result.stderr) == (3, True)
+
+    def test_options_that_cannot_affect_the_test_get_a_remark(self) -> None:
+        line = "test --dry-run --bin node -w echo --node-count 2 --no-ssh --password secret"
         result = maelstrom(f"{line} --nemesis partition kill")
         assert (result.exit_code, "secret" in result.output) == (0, False)
         assert result.stderr == snapshot("""\
 rashomon: ignoring --password, --no-ssh: nodes are processes on this machine, without SSH
-rashomon: ignoring --key-count: the workload echo has no such setting
-rashomon: ignoring --nemesis partition: a single node has no links to other nodes
 rashomon: `kill` is passed to the program as an argument: to inject it, write `--nemesis partition,kill`
 """)
 

@@ -114,10 +114,11 @@ def test_command(
     Exit codes: 0 valid, 1 a violation, 2 unknown, 3 bad input, 4 a run failed, 130 interrupted.
     """
     from rashomon.cli.maelstrom.execution import Execution  # slow to import
-    from rashomon.cli.maelstrom.translation import find_program, make_campaign, remarks_on
+    from rashomon.cli.maelstrom.translation import find_program, make_campaign, reject_ignored_flags, remarks_on
 
     with json_output("maelstrom test", print_json) as fields:
         settings, node_program = pop_settings(options), find_program(program, arguments)
+        reject_ignored_flags(settings)
         remarks = [*pop_ignored(options), *remarks_on(settings, node_program)]
         first_seed = random.randint(1, _MAX_RANDOM_SEED) if seed is None else seed
         seeds = range(first_seed, first_seed + runs)

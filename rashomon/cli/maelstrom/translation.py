@@ -118,13 +118,19 @@ def _workload_options(settings: MaelstromSettings) -> dict[str, Any]:
     return options
 
 
-def remarks_on(settings: MaelstromSettings, program: NodeProgram) -> Iterator[str]:
-    """Yield a remark about each part of the command line that has no effect, or probably not the intended one."""
+def reject_ignored_flags(settings: MaelstromSettings) -> None:
+    """Raise `BadInput` if the command line asks for a workload's setting or a fault that the test would lack."""
     known = WORKLOADS[settings.workload].Options.model_fields
     if unused := [flag for flag, option, _ in _given_workload_settings(settings) if option not in known]:
-        yield f"ignoring {', '.join(unused)}: the workload {settings.workload} has no such setting"
+        raise BadInput(f"{unused[0]} has no effect in the workload {settings.workload}: remove it")
     if impossible := [fault for fault in settings.nemesis if not usable_variants(fault, len(settings.nodes))]:
-        yield f"ignoring --nemesis {','.join(impossible)}: a single node has no links to other nodes"
+        raise BadInput(
+            f"--nemesis {impossible[0]} has no effect on a single node, which has no links: raise --node-count, or remove it"
+        )
+
+
+def remarks_on(settings: MaelstromSettings, program: NodeProgram) -> Iterator[str]:
+    """Yield a remark if an argument of the program was probably meant for Rashomon."""
     if misplaced := [argument for argument in program.arguments if argument in VARIANTS_BY_FAULT]:
         faults = ",".join(dict.fromkeys([*settings.nemesis, *misplaced]))
         yield f"`{misplaced[0]}` is passed to the program as an argument: to inject it, write `--nemesis {faults}`"

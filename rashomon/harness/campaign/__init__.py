@@ -3,12 +3,11 @@
 `cases.py` expands a file into cases, `defaults.py` completes each case to a `RunSpec` (`spec/run.py`), and
 `validate.py` rejects combinations that cannot work.
 
-The warnings for settings without effect come from `ignored_settings.py`, `unsent_operations.py`,
-`Fault.ignored_options` and `systems/ignored_keys.py`.
+Settings without effect are found by `ignored_settings.py`, `Fault.ignored_options` and `systems/ignored_keys.py`.
 
 Design decisions:
 
-**Only stated options imply others, or get warnings.** `partition: {target: n1}` gets `shape: isolate` when a campaign
-or a request is read (`with_implied_options`). A stored or randomized run has options that nobody stated, so it is
-neither completed nor warned about, and keeps its meaning.
+**Only stated options imply others, or are rejected for having no effect.** `partition: {target: n1}` gets `shape: isolate`
+when a campaign or a request is read (`with_implied_options`). A stored or randomized run has options that nobody stated, so it
+is neither completed nor rejected, and keeps its meaning.
 """

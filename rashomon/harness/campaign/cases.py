@@ -24,7 +24,12 @@ from rashomon.harness.campaign.defaults import complete_case, complete_scenario,
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
 from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.fault_syntax import name_without, parse_nemesis
-from rashomon.harness.campaign.ignored_settings import IgnoredSetting, ignored_in_faults, ignored_in_system
+from rashomon.harness.campaign.ignored_settings import (
+    IgnoredSetting,
+    ignored_in_faults,
+    ignored_in_sections,
+    ignored_in_system,
+)
 from rashomon.harness.campaign.stale_reads import without_useless_readers
 from rashomon.harness.campaign.validate import (
     check_checker_options,
@@ -55,7 +60,7 @@ from rashomon.harness.spec.run import (
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.yaml_document import validation_error
+from rashomon.harness.yaml_document import KeyPath, validation_error
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import SERVER, SPARE
@@ -166,13 +171,13 @@ def make_cases(
     own_keys: Mapping[str, Any],
     parts: Mapping[str, int],
     max_cases: int,
-    on_ignored: Callable[[IgnoredSetting], None],
+    on_case: Callable[[list[KeyPath], list[IgnoredSetting]], None],
 ) -> Iterator[RunSpec]:
     """Yield a case for each combination of the entry's systems, workloads, faults and seeds.
 
     `own_keys` holds the entry's keys without the keys inherited from the top level. `parts` is the number of replicas
     of each kind, such as `server` or `spare`. Raises a validation error if there are more than `max_cases` cases.
-    Each setting that has no effect in a case is passed to `on_ignored`, and is left out of the case's name.
+    `on_case` gets the places of each case's settings, and the settings without effect, which its name leaves out.
     """
     _check_entry(entry, own_keys)
     nemeses = entry.faults if entry.scenario is None else [NemesisSpec(name=entry.scenario.name)]
@@ -182,8 +187,9 @@ def make_cases(
         raise validation_error(sentence, "seeds")
     shared = {key: value for key, value in entry if key in RunSpec.model_fields}  # such as `cluster` and `clients`
     shared |= {"parts": parts, **entry.expect.as_spec_fields()}
-    axes = enumerate(entry.systems), workloads, enumerate(nemeses)
-    for (system_number, (named, system)), stated_workload, (nemesis_number, nemesis) in itertools.product(*axes):
+    axes = enumerate(entry.systems), enumerate(workloads), enumerate(nemeses)
+    for items in itertools.product(*axes):
+        (system_number, (named, system)), (workload_number, stated_workload), (nemesis_number, nemesis) = items
         workload = stated_workload or default_workload(system, entry.machine)
         replicas = _count_replicas(entry, named, system, "systems", system_number)
         machine = WORKLOADS[workload.name].machine and (entry.machine or WORKLOADS[workload.name].machine)
@@ -203,8 +209,15 @@ def make_cases(
             check_point(case, case.scenario)
         in_system = ignored_in_system(case, system, "systems", system_number)
         in_faults = ignored_in_faults(case, system, "faults", nemesis_number)
-        for setting in (*in_system, *in_faults, *check_checker_fit(case)):
-            on_ignored(setting)
+        in_sections = ignored_in_sections(case, stated, "workloads", workload_number)
+        places: list[KeyPath] = [("systems", system_number), ("workloads", workload_number)]
+        places += [
+            ("scenario",) if case.scenario else ("faults", nemesis_number),
+            ("clients",),
+            ("checks",),
+            ("simulation",),
+        ]
+        on_case(places, [*in_system, *in_faults, *in_sections, *check_checker_fit(case)])
         if case.scenario is not None:
             case = complete_scenario(case, own_keys)
         faults = case.nemesis.model_copy(update={"name": name_without(nemesis, [setting.key for setting in in_faults])})

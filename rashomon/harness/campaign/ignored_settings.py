@@ -1,4 +1,4 @@
-"""Finds the settings of a case that have no effect. They get a warning instead of an error, because such files used to run.
+"""Finds the settings of a case that have no effect. A setting that has no effect in any of its cases is an error.
 
 A fault knows which of its options exclude each other (`Fault.ignored_options`). This module adds what the fault cannot know:
 how its schedule and its trigger use those options. `WorkloadRules` adds how the workload uses them.
@@ -6,16 +6,22 @@ how its schedule and its trigger use those options. `WorkloadRules` adds how the
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from rashomon.faults.fault import RunContext
+from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.extension_rules import workload_rules
+from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
 from rashomon.harness.campaign.validate import fault_context
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.staleness import Staleness
 from rashomon.harness.fault_catalog import fault_traits, ignored_options, make_fault
 from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec, Trigger
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import no_effect
+from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.yaml_document import KeyPath, validation_error
 from rashomon.node.registry import UnknownName
 
@@ -27,7 +33,7 @@ class IgnoredSetting(NamedTuple):
     """A key of a campaign that has no effect in a case."""
 
     owner: str
-    """The name of the fault or system that has the key."""
+    """The name of the fault, system, workload or section that has the key."""
     key: str
     reason: str
     """The rest of the sentence "`key` has no effect", including what to do."""
@@ -36,6 +42,67 @@ class IgnoredSetting(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.owner}: {no_effect(self.key, self.reason)}"
+
+
+class SettingEffects:
+    """Counts the cases of a campaign in which each setting has no effect."""
+
+    def __init__(self) -> None:
+        self.ignored: dict[tuple[KeyPath, str, str], IgnoredSetting] = {}
+        """The settings that have no effect in at least one case. Their places are paths in the file."""
+        self._cases_by_place: Counter[KeyPath] = Counter()
+        self._ignoring_cases: Counter[tuple[KeyPath, str, str]] = Counter()
+
+    def add_case(
+        self, in_file: Callable[[KeyPath], KeyPath], places: Iterable[KeyPath], ignored: Iterable[IgnoredSetting]
+    ) -> None:
+        """Count a case. `places` are the keys of its entry and its items of the axes, and `in_file` locates them."""
+        self._cases_by_place.update(map(in_file, places))
+        settings = {(in_file(setting.place), setting.owner, setting.key): setting for setting in ignored}
+        self._ignoring_cases.update(settings.keys())
+        for name, setting in settings.items():
+            self.ignored.setdefault(name, setting._replace(place=name[0]))
+
+    def useless(self) -> set[tuple[KeyPath, str, str]]:
+        """Return the keys of `ignored` for the settings that have no effect in any case."""
+
+        def cases_with(place: KeyPath) -> int:
+            return self._cases_by_place[place] or cases_with(place[:-1])
+
+        return {name for name, count in self._ignoring_cases.items() if count == cases_with(name[0])}
+
+
+def ignored_in_sections(case: RunSpec, stated: RunSpec, *workload_place: str | int) -> Iterator[IgnoredSetting]:
+    """Yield the keys of `clients`, `checks`, `simulation` and the workload that have no effect. `stated` is the case before it
+    got its defaults.
+    """
+    clients, checks, checkers = stated.clients, stated.checks, checker_names(case)
+    reasons = {}
+    if not case.clients.rate_per_second:
+        reasons |= dict.fromkeys(("bursts_at", "spread"), "without `rate_per_second`: add that")
+    if clients.attempts == 1:
+        reasons["resend"] = "with `attempts: 1`: allow more attempts"
+    if not (case.nemesis.streams or case.scenario):
+        reasons["after_first_fault"] = "without `faults`: add a fault"
+    if clients.dedicated_readers and not looks_for_stale_reads(case):
+        reasons["dedicated_readers"] = "unless the checkers reject the workload's stale reads: change either"
+    for key in (key for key in clients.model_dump(exclude_defaults=True) if key in reasons):
+        yield IgnoredSetting("clients", key, f"{reasons[key]}, or remove it", ("clients", key))
+    if checks.staleness_limit_ms is not None and Staleness.name not in checkers and set(checkers) <= {*CHECKERS.paths}:
+        reason = "without the checker `staleness`: add that to `checkers`, or remove it"
+        yield IgnoredSetting("checks", "staleness_limit_ms", reason, ("checks", "staleness_limit_ms"))
+    for checker in (checker for checker in checks.options if checker not in checkers):
+        reason = "because that checker does not run: add it to `checkers`, or remove its options"
+        yield IgnoredSetting("checks.options", checker, reason, ("checks", "options", checker))
+    is_for_simulator = case.cluster_kind.is_simulated or case.explore  # `explore` simulates a protocol of any campaign
+    conditions = {} if is_for_simulator else stated.simulation.model_dump(exclude_unset=True)
+    for key in filter(conditions.get, conditions):  # what is turned off is also absent from a real cluster
+        reason = f"on a {case.cluster} cluster: write `cluster: simulated`, or remove it"
+        yield IgnoredSetting("simulation", key, reason, ("simulation", key))
+    for option in WORKLOADS[case.workload.name].leader_mode_options if case.clients.mode != "leader" else ():
+        if stated.workload.options.get(option):
+            reason = f"with the client mode `{case.clients.mode}`: set `clients: {{mode: leader}}`, or remove it"
+            yield IgnoredSetting(case.workload.name, option, reason, workload_place)
 
 
 def ignored_in_system(case: RunSpec, system: System, *place: str | int) -> list[IgnoredSetting]:
@@ -56,6 +123,8 @@ def ignored_in_faults(case: RunSpec, system: System, *place: str | int) -> list[
         for choice in stream.choices:
             in_options = _ignored_in_stream(choice, stream, run, place)
             in_schedule = dict(_ignored_in_schedule(choice, stream, run))
+            if len(case.nemesis.streams) > 1 and min(stream.at_seconds or [0]) > case.duration_seconds:
+                in_schedule["at_seconds"] = "after `duration_seconds`: choose an earlier time, or a longer run"
             reasons = rules.ignored_settings(choice, stream, run, in_options, in_schedule)
             ignored += [IgnoredSetting(choice.fault, key, reason, place) for key, reason in reasons.items()]
     for number, fault in enumerate(case.scenario.faults if case.scenario else ()):

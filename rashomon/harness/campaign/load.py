@@ -49,7 +49,8 @@ from __future__ import annotations
 import json
 import logging
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, Literal
@@ -60,25 +61,22 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from rashomon.harness.campaign.case_names import with_unique_names
 from rashomon.harness.campaign.cases import MAX_CASES, CampaignEntry, make_cases, split_parts
 from rashomon.harness.campaign.defaults import default_workload
-from rashomon.harness.campaign.ignored_settings import IgnoredSetting
+from rashomon.harness.campaign.ignored_settings import SettingEffects
 from rashomon.harness.campaign.locate import (
     BUILTIN_CAMPAIGNS,
     locate_systems,
 )
 from rashomon.harness.campaign.misplaced_limits import limit_advice, reject_misplaced_limits
 from rashomon.harness.campaign.unsent_operations import describe_unknown_operations
-from rashomon.harness.campaign.validate import (
-    ignored_workload_options,
-    leaderless_systems,
-)
+from rashomon.harness.campaign.validate import leaderless_systems
 from rashomon.harness.errors import BadInput
 from rashomon.harness.sources import is_description_path, source_of
 from rashomon.harness.spec.run import (
     RunSpec,
 )
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.external_loader import reject_ignored_keys
 from rashomon.harness.systems.http.document import DescriptionDocument
-from rashomon.harness.systems.system import System
 from rashomon.harness.yaml_document import Document, DocumentError, KeyPath, explain, read_document
 from rashomon.node.registry import RenamedWord, unknown_name
 
@@ -86,6 +84,8 @@ _log = logging.getLogger(__name__)
 
 LATEST = "latest"
 """The name of the symbolic link in the results directory that points to the newest run."""
+SEARCH_STATE = "explore-real.json"
+"""The file of a search on real replicas, next to which it saves a campaign for each finding."""
 _SYSTEM_DESCRIPTION_KEYS = ("run", "start", "http", "command", "client", "compose", "addresses")
 _REPLICAS_OF_DESCRIPTION = 3
 
@@ -152,6 +152,14 @@ class Overrides(BaseModel):
         return {**entry, **changes}
 
 
+def reject_ignored_overrides(overrides: Overrides, cases: Sequence[RunSpec]) -> None:
+    """Raise `BadInput` if the duration or the number of replicas is replaced, but only scenarios with other values are run."""
+    for key, noun in (("duration_seconds", "duration"), ("replicas", "number of replicas")):
+        value = getattr(overrides, key)
+        if value is not None and all(case.scenario and getattr(case, key) != value for case in cases):
+            raise BadInput(f"the given {noun} has no effect on a scenario: change `{key}` in the campaign instead")
+
+
 def describe_campaign(path: Path) -> str:
     """Return the `description` of the campaign in the file."""
     return str(read_document(path).data["description"])
@@ -194,7 +202,7 @@ def parse_campaign(
     data: Mapping[str, Any], path: Path, overrides: Overrides | None = None, is_generated: bool = False
 ) -> list[RunSpec]:
     """Return the cases of a campaign given as a mapping, as if it had been read from `path`. Raises `BadInput` if it is
-    invalid. If the campaign `is_generated`, its settings without effect get no warning, because no user can change them.
+    invalid. If the campaign `is_generated`, it may have settings without effect, because no user can change them.
     """
     return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), overrides, is_generated)[1]
 
@@ -249,21 +257,23 @@ def _warn_once(warning: str) -> None:
     _log.warning("warning: %s", warning)
 
 
-def campaign_entries(path: Path) -> list[dict[str, Any]]:
+def campaign_entries(path: Path, is_simulated: bool = False) -> list[dict[str, Any]]:
     """Split a campaign file into single-system campaigns, one for each system of each entry of `cases`.
 
     Each result holds only the keys that the file sets, and names external systems by absolute path. If the file is a
     system description, the result is one campaign that names only that system. Raises `BadInput` if the file is
-    invalid.
+    invalid. `is_simulated` says that the caller will replace the kind of cluster.
     """
     if describes_system(path):
         if not is_description_path(path.name):
             raise BadInput(f"{path}: the name of a system description must end with .yaml: rename the file")
         system = make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
+        reject_ignored_keys(str(path))
         for warning in describe_unknown_operations(str(path), system, [default_workload(system, None)]):
             _warn_once(warning)
         return [{"name": _to_campaign_name(path.stem), "systems": str(path.resolve())}]
-    document, cases = _load(read_document(path, max_items=MAX_CASES), None)
+    left_to_search = ("clients", "checks.options", *(("simulation",) if is_simulated else ()))
+    document, cases = _load(read_document(path, max_items=MAX_CASES), None, left_to_search=left_to_search)
     top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
     entries = [locate_systems({**top, **entry}, path.parent) for entry in document.data.get("cases") or [{}]]
     return [
@@ -274,21 +284,59 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
 
 
 def _load(
-    document: Document, overrides: Overrides | None, is_generated: bool = False
+    document: Document, overrides: Overrides | None, is_generated: bool = False, left_to_search: Collection[str] = ()
 ) -> tuple[Document, list[RunSpec]]:
     """Load a campaign, replacing renamed keys and names by their current spelling. Return the updated document and its
-    cases.
+    cases. The effect of the sections `left_to_search` depends on the choices of a search, so it is not checked.
     """
     path = document.path
     while True:
         try:
-            return document, _cases_of(document, path, overrides, is_generated)
+            cases, effects = _cases_of(document, overrides or Overrides())
+            break
         except DocumentError as error:
             text = _replace_renamed_word(document.text, error)
             if text is None:
                 raise
             _log.warning("%s", error)
             document = Document(path, text, max_items=MAX_CASES)
+    is_builtin = path.resolve().parent == BUILTIN_CAMPAIGNS.resolve()  # it is written for all kinds of cluster
+    is_finding = path.match("finding-*.yaml") and path.with_name(SEARCH_STATE).exists()
+    if not (is_generated or is_builtin or is_finding):
+        _check_effects(document, effects, left_to_search)
+        _check_systems(path, cases)
+    return document, cases
+
+
+def _check_effects(document: Document, effects: SettingEffects, unchecked_owners: Collection[str]) -> None:
+    """Reject a setting that has no effect in any case, neither with the overrides nor as the file is written.
+
+    A file that is right can thus be run with other flags. The other ignored settings get a warning.
+    """
+    if useless := effects.useless():
+        with suppress(DocumentError):
+            useless &= _cases_of(document, Overrides())[1].useless()
+    ignored = {name: setting for name, setting in effects.ignored.items() if setting.owner not in unchecked_owners}
+    for setting in (setting for name, setting in ignored.items() if name in useless):
+        raise document.error(str(setting), setting.place)
+    for setting in ignored.values():
+        _log.warning("warning: %s", document.error(str(setting), setting.place))
+
+
+def _check_systems(path: Path, cases: Sequence[RunSpec]) -> None:
+    systems_by_name = {name: make_system(name) for name in dict.fromkeys(case.system.name for case in cases)}
+    for name, system in systems_by_name.items():
+        reject_ignored_keys(name)
+        workloads = [case.workload for case in cases if case.system.name == name]
+        for warning in describe_unknown_operations(name, system, workloads):
+            _log.warning("warning: %s", warning)
+    for name in leaderless_systems(cases, systems_by_name):
+        _log.warning(
+            "%s: `mode: leader` cannot find the leader, because %s has no `leader_role`. Clients will switch replicas after a "
+            "failure instead. To send all requests to one replica, use `mode: n1`",
+            path,
+            name,
+        )
 
 
 def _replace_renamed_word(text: str, error: DocumentError) -> str | None:
@@ -306,7 +354,8 @@ def _replace_renamed_word(text: str, error: DocumentError) -> str | None:
     return "\n".join(lines) if count == 1 else None
 
 
-def _cases_of(document: Document, path: Path, overrides: Overrides | None, is_generated: bool) -> list[RunSpec]:
+def _cases_of(document: Document, overrides: Overrides) -> tuple[list[RunSpec], SettingEffects]:
+    path = document.path
     if not isinstance(document.data, dict):
         raise document.error("a campaign must be a mapping, such as `systems: [multi-paxos]`")
     file_keys: dict[str, Any] = {key: value for key, value in document.data.items() if key in _File.model_fields}
@@ -327,32 +376,21 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None, is_ge
     if name == LATEST:
         raise document.error(f"results/{LATEST} points to the newest run: give the campaign another `name`", ("name",))
     specs: list[RunSpec] = []
-    systems_by_name: dict[str, System] = {}
-    warnings: list[str] = []
+    effects = SettingEffects()
     for number, entry in enumerate(file.cases or [top]):
-        overrides = overrides or Overrides()
         located = locate_systems(overrides.apply({**top, **entry}), path.parent)
         for system_number, merged in overrides.by_system(located):
-            ignored: list[IgnoredSetting] = []
             place_in_file = partial(_place_in_file, entry if file.cases else {}, number, system_number)
             try:
                 reject_misplaced_limits(merged)
                 merged, parts = split_parts(merged)
                 checked = CampaignEntry.model_validate(merged)
-                systems_by_name |= {named.name: system for named, system in checked.systems}
-                specs += make_cases(name, checked, entry, parts, MAX_CASES - len(specs), ignored.append)
+                on_case = partial(effects.add_case, place_in_file)
+                specs += make_cases(name, checked, entry, parts, MAX_CASES - len(specs), on_case)
             except ValidationError as error:
                 problem, key_path = explain(error, CampaignEntry)
                 raise document.error(problem, place_in_file(key_path)) from error
-            warnings += [str(document.error(str(setting), place_in_file(setting.place))) for setting in ignored]
-    for system_name, system in systems_by_name.items():
-        workloads = [spec.workload for spec in specs if spec.system.name == system_name]
-        warnings += describe_unknown_operations(system_name, system, workloads)
-    is_builtin = path.resolve().parent == BUILTIN_CAMPAIGNS.resolve()  # it is written for all kinds of cluster
-    for warning in () if is_generated or is_builtin else dict.fromkeys(warnings):
-        _log.warning("warning: %s", warning)
-    _warn_of_client_modes(path, specs, systems_by_name)
-    return with_unique_names(specs)
+    return with_unique_names(specs), effects
 
 
 def _place_in_file(own_keys: Mapping[str, Any], number: int, system_number: int, key_path: KeyPath) -> KeyPath:
@@ -360,21 +398,3 @@ def _place_in_file(own_keys: Mapping[str, Any], number: int, system_number: int,
     if key_path[:2] == ("systems", 0):
         key_path = ("systems", system_number, *key_path[2:])
     return ("cases", number, *key_path) if key_path and key_path[0] in own_keys else key_path
-
-
-def _warn_of_client_modes(path: Path, specs: Sequence[RunSpec], systems_by_name: Mapping[str, System]) -> None:
-    for system in leaderless_systems(specs, systems_by_name):
-        _log.warning(
-            "%s: `mode: leader` cannot find the leader, because %s has no `leader_role`. Clients will switch replicas after a "
-            "failure instead. To send all requests to one replica, use `mode: n1`",
-            path,
-            system,
-        )
-    for option, mode in ignored_workload_options(specs):
-        _log.warning(
-            "%s: `%s` has no effect with the client mode `%s`, in which each client sends all its operations to a single "
-            "replica. Set `clients: {mode: leader}`, or remove the option",
-            path,
-            option,
-            mode,
-        )

@@ -357,17 +357,6 @@ def leaderless_systems(cases: Sequence[RunSpec], systems_by_name: Mapping[str, S
     ]
 
 
-def ignored_workload_options(cases: Sequence[RunSpec]) -> list[tuple[str, str]]:
-    """Return each workload option that the campaign enables in vain, with the client mode that ignores the option."""
-    ignored = {
-        (option, case.clients.mode)
-        for case in cases
-        for option in WORKLOADS[case.workload.name].leader_mode_options
-        if case.clients.mode != "leader" and option in case.workload.stated and case.workload.options.get(option)
-    }
-    return sorted(ignored)
-
-
 def _check_clients(case: RunSpec, *key_path: str | int) -> None:
     if (
         case.cluster_kind.runs_servers

@@ -129,7 +129,6 @@ def _summarize(fault: InjectedFault) -> FaultSummary:
         "effective": fault.evidence.effective,
         "evidence": fault.evidence.detail,
         "stops_targets": bool(recorded_fault_traits(fault.name).target_state),
-        "warnings": list(fault.warnings),
     }
 
 

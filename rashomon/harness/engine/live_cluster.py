@@ -39,7 +39,7 @@ from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.engine.runtime import History, drive
 from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.fault_catalog import fault_traits, ignored_options, make_fault, with_implied_options
+from rashomon.harness.fault_catalog import ignored_options, make_fault, with_implied_options
 from rashomon.harness.text import no_effect
 from rashomon.harness.workloads.client_process import Task
 from rashomon.node.registry import UnknownName
@@ -75,15 +75,12 @@ class InjectedFault:
     """The details of the injection, such as `isolate: n1 | n2 n3, drop`."""
     evidence: Evidence
     """The latest measurement: of the fault's effect, or of its healing once that has been attempted."""
-    warnings: tuple[str, ...] = ()
-    """A sentence for each option that has no effect. Only the result of `LiveCluster.inject` has them."""
 
 
 class _PreparedFault(NamedTuple):
     fault: Fault
     options: dict[str, Any]
     """The stated options, and those that they imply."""
-    warnings: tuple[str, ...]
 
 
 class LiveCluster:
@@ -203,7 +200,7 @@ class LiveCluster:
         `evidence.effective` is None.
         """
         with self._changing:
-            fault, options, warnings = self._prepare(name, options)
+            fault, options = self._prepare(name, options)
             number, now = len(self._attempts) + 1, self._injector.now()
             planned = PlannedInjection(now, now, name, options, number, self._random.getrandbits(63))
             attempt = self._attempts[number] = FaultAttempt(planned, fault)
@@ -213,7 +210,7 @@ class LiveCluster:
             injected = self._active[number] = _describe(attempt, result.evidence)
             if result.error or result.evidence.effective is False:
                 self._undo(injected, result)
-            return replace(injected, warnings=warnings)
+            return injected
 
     def heal(self, number: int) -> InjectedFault:
         """Heal one fault, and return it with the evidence of its healing. Other faults stay in effect.
@@ -278,20 +275,17 @@ class LiveCluster:
             ignored = ignored_options(name, options, self._context)
         except UnknownName as error:
             raise BadInput(str(error)) from error
-        if "target" in ignored:
-            _reject_shape_without_target(name, options)
+        if ignored:
+            raise BadInput(f"{name}: {no_effect(*next(iter(ignored.items())))}")
         if reason := fault.unsupported_reason(self._context):
             raise BadInput(reason)
         if len(self._active) >= MAX_ACTIVE_FAULTS:
             raise BadInput(
                 f"{MAX_ACTIVE_FAULTS} faults are already active, which is the limit: heal some of them first"
             )
-        warnings = tuple(f"{name}: {no_effect(option, reason)}" for option, reason in ignored.items())
-        for warning in warnings:
-            _log.warning("warning: %s", warning)
-        for target in targets_in({option: value for option, value in completed.items() if option not in ignored}):
+        for target in targets_in(completed):
             self._wait_for_role(target)
-        return _PreparedFault(fault, completed, warnings)
+        return _PreparedFault(fault, completed)
 
     def _wait_for_role(self, target: str) -> None:
         """Raise `NoLeader` if `target` is a role that no replica has. A campaign would choose a random replica instead."""
@@ -329,16 +323,6 @@ class LiveCluster:
         with self._changing:
             if number in self._active:
                 self.heal(number)
-
-
-def _reject_shape_without_target(name: str, options: Mapping[str, Any]) -> None:
-    """Reject a `target` next to a shape that has none. A campaign only warns of this, because such files used to run."""
-    isolation = fault_traits(name).isolation
-    if isolation is None or isolation.uses_target({**isolation.isolate(options["target"]), **options}):
-        return
-    placement = [option for option in isolation.placement_options if option != "target" and option in options]
-    stated = ", ".join(f"{option} {options[option]!r}" for option in placement)
-    raise BadInput(f"fault {name!r}: the option 'target' has no effect with {stated}: leave out one of the two")
 
 
 def _describe(attempt: FaultAttempt, evidence: Evidence) -> InjectedFault:

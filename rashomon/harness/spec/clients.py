@@ -76,7 +76,7 @@ class ClientsSpec(ExtensibleSpec):
         default=False,
         description="Whether one client for each replica only reads, always the key that was last changed through another "
         "replica. This finds stale reads while the writers are blocked. Each replica keeps a writer, so it takes two clients "
-        "per replica. The key has no effect if the workload has no final reads, or its checkers allow stale reads.",
+        "per replica. It needs a workload with final reads, and checkers that reject stale reads.",
     )
     after_first_fault: bool = Field(
         default=False,

@@ -11,7 +11,10 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator, ValidationError, create_model
 
+from rashomon.harness.database_url import is_database_url
 from rashomon.harness.errors import BadInput
+from rashomon.harness.in_runner import is_in_runner
+from rashomon.harness.sources import is_description_path
 from rashomon.harness.systems.class_client import ClassClient
 from rashomon.harness.systems.client_class import ClientClass, read_class
 from rashomon.harness.systems.client_interface import ClientInterface
@@ -53,6 +56,21 @@ def load_external_system(name: str) -> type[ExternalSystem]:
         raise BadDescription(f"cannot read the system {name} ({error.strerror})") from error
     except BadInput as error:
         raise BadDescription(str(error)) from error
+
+
+def reject_ignored_keys(name: str) -> None:
+    """Raise `BadDescription` if the system `name` has a description with a key that has no effect.
+
+    Loading does not check this, so that the stored runs of such a description can still be opened and replayed.
+    """
+    if is_description_path(name) and not is_database_url(name):
+        system = load_external_system(name)
+        if key := next(ignored_keys(system.description), None):
+            raise BadDescription(str(_read_document(system.path).error(str(key), key.place)))
+
+
+def _read_document(path: Path) -> Document:
+    return read_document(path, number_keys=("results",), kind=DescriptionDocument)
 
 
 def _reject_missing_uploads(description: Description, document: Document) -> None:
@@ -130,7 +148,7 @@ def _options_model(description: Description, document: Document) -> type[SystemO
 
 @lru_cache(maxsize=64)
 def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
-    document = read_document(path, number_keys=("results",), kind=DescriptionDocument)
+    document = _read_document(path)
     reject_common_errors(document)
     try:
         description = Description.model_validate(document.data)
@@ -150,8 +168,9 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     if program := program_without_here(description, path.parent):
         sentence = f"each replica runs in its own directory, which has no {program}. Did you mean $HERE/{program}?"
         raise document.error(sentence, ("run",))
-    for key in ignored_keys(description):
-        _log.warning("warning: %s", document.error(str(key), key.place))
+    if description.python and is_in_runner():
+        sentence = "the runner container installs the client's packages in its own Python, and uses that instead"
+        _log.warning("warning: %s", document.error(sentence, ("python",)))
     options = _options_model(description, document)
     _check_search_options(description, options, document)
     members: dict[str, Any] = {"path": path, "description": description, "methods": methods, "Options": options}

@@ -1,13 +1,10 @@
-"""Finds the keys of a system description that have no effect next to its other keys. They get a warning instead of an error,
-because such descriptions used to run.
-"""
+"""Finds the keys of a system description that have no effect next to its other keys."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from rashomon.harness.in_runner import is_in_runner
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.http.description import HttpDescription
@@ -40,8 +37,6 @@ def ignored_keys(description: Description) -> Iterator[IgnoredKey]:
         yield IgnoredKey(("levels",), "without the option `isolation`: add that to `options`, or remove it")
     if description.cache_seconds and not description.converges:
         yield IgnoredKey(("cache_seconds",), "with `converges: false`: remove one of the two")
-    if description.python and is_in_runner():
-        yield IgnoredKey(("python",), "in the runner container, which installs the client's packages in its own Python")
     yield from _ignored_options(description)
     if description.http is not None:
         yield from _ignored_in_http(description.http)

@@ -47,7 +47,8 @@ class ExploredServers(RunSpec):
 
 def server_entries(campaign: Path) -> list[Entry]:
     """Return the entries of a campaign or a system description for a simulated cluster, except scenarios."""
-    return [{**entry, "cluster": "simulated"} for entry in campaign_entries(campaign) if not entry.get("scenario")]
+    entries = campaign_entries(campaign, is_simulated=True)
+    return [{**entry, "cluster": "simulated"} for entry in entries if not entry.get("scenario")]
 
 
 def explored_cases(entry: Entry, chosen: Sequence[RunSpec]) -> list[ExploredServers]:

@@ -112,5 +112,5 @@ def test_other_workloads_name_their_own_checkers(load):
 def test_a_case_that_can_get_a_verdict_is_accepted(load, caplog):
     load("read add", workloads="counter", checks={"checkers": ["eventual-counter"]})
     assert not caplog.text
-    load(checks={"checkers": ["linearizable", "eventual-set"]})
-    assert "`eventual-set` has no effect because it cannot read the workload" in caplog.text
+    with pytest.raises(BadInput, match="`eventual-set` has no effect because it cannot read the workload"):
+        load(checks={"checkers": ["linearizable", "eventual-set"]})

@@ -1,9 +1,11 @@
-"""A fault's options mean the same wherever they are given, and a setting without effect gets a warning."""
+"""A fault's options mean the same wherever they are given, and a setting without effect is rejected."""
 
 from __future__ import annotations
 
 import json
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, nullcontext
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -11,15 +13,26 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.fault import RunContext
-from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campaign
+from rashomon.harness.campaign.load import (
+    SEARCH_STATE,
+    Overrides,
+    campaign_entries,
+    load_campaign,
+    parse_campaign,
+    reject_ignored_overrides,
+)
 from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.clusters.capabilities import assuming_namespaces
 from rashomon.harness.engine.live_cluster import LiveCluster
 from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.real.estimate import predict_trials
+from rashomon.harness.explore.real.resume import new_state
+from rashomon.harness.explore.real.search import Search
 from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.simulation.simulator.run import simulate
 from tests.support.fake_cluster import FakeCluster
 from tests.support.search_runs import subjects_of
@@ -38,11 +51,18 @@ def injected(case: RunSpec) -> list[str]:
     return [injection.description for injection in find_injections(simulate(case).events)]
 
 
-def reasons(caplog: pytest.LogCaptureFixture) -> list[str]:
-    """Return the logged warnings without their file and line, and forget them."""
-    messages = [message.rpartition(".yaml:")[2].partition(" ")[2] for message in caplog.messages]
-    caplog.clear()
-    return messages
+def rejection(**keys: Any) -> str:
+    """Return the error of a campaign, without its file and line."""
+    with pytest.raises(BadInput) as error:
+        load(**keys)
+    return str(error.value).rpartition(".yaml:")[2].partition(" ")[2]
+
+
+@pytest.fixture
+def live(tmp_path: Path) -> Iterator[LiveCluster]:
+    fake = FakeCluster(3)
+    with closing(HistoryWriter(tmp_path / "history.jsonl")) as history:
+        yield LiveCluster(fake, RunContext("local", fake.replicas, "raft", "leader"), history)
 
 
 @pytest.fixture
@@ -60,32 +80,41 @@ def shop(tmp_path: Path) -> Path:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("name", "options", "description", "ignored"),
+    ("options", "description"),
     [
-        ("partition", {"target": "n3"}, "isolate: n3 | n1 n2, drop", []),
-        ("partition", {"target": "n3", "direction": "incoming"}, "one-way: nothing to n3, drop", []),
-        ("partition", {"sides": [["n1", "n3"]]}, "sides: n1 n3 | n2, drop", []),
-        ("partition", {"shape": "halves", "direction": "incoming"}, "halves: n1 | n2 n3, drop", ["direction"]),
-        ("partition", {"from": "n1", "target": "n3", "clients": True}, "links: from n1, drop", ["clients", "target"]),
-        ("reset", {"to": "n2", "links": "clients"}, "on 3 links to n2", ["links"]),
+        ({"target": "n3"}, "isolate: n3 | n1 n2, drop"),
+        ({"target": "n3", "direction": "incoming"}, "one-way: nothing to n3, drop"),
+        ({"sides": [["n1", "n3"]]}, "sides: n1 n3 | n2, drop"),
     ],
 )
 def test_options_mean_the_same_in_a_campaign_a_scenario_and_a_request(
-    name: str, options: dict[str, Any], description: str, ignored: list[str], tmp_path: Path, caplog
+    options: dict[str, Any], description: str, live: LiveCluster
 ) -> None:
-    assert injected(load(**SIMULATED, faults={name: options | ONCE})) == [description]
-    warnings = reasons(caplog)
-    assert [warning.split("`")[1] for warning in warnings] == ignored
-
-    fault = {"fault": name, "options": options, "at_seconds": 0.2, "until_seconds": 0.4}
+    assert injected(load(**SIMULATED, faults={"partition": options | ONCE})) == [description]
+    fault = {"fault": "partition", "options": options, "at_seconds": 0.2, "until_seconds": 0.4}
     assert injected(load(**SIMULATED, scenario={"faults": [fault]})) == [description]
-    assert reasons(caplog) == warnings
+    assert live.inject("partition", **options).description == description
 
-    fake = FakeCluster(3)
-    with closing(HistoryWriter(tmp_path / "history.jsonl")) as history:
-        live = LiveCluster(fake, RunContext("local", fake.replicas, "raft", "leader"), history).inject(name, **options)
-    assert (live.description, list(live.warnings)) == (description, warnings)
-    assert caplog.messages == [f"warning: {warning}" for warning in warnings]
+
+@pytest.mark.parametrize(
+    ("name", "options", "ignored"),
+    [
+        ("partition", {"shape": "halves", "target": "leader"}, "target"),
+        ("partition", {"shape": "halves", "direction": "incoming"}, "direction"),
+        ("partition", {"from": "n1", "clients": True}, "clients"),
+        ("reset", {"to": "n2", "links": "clients"}, "links"),
+    ],
+)
+def test_an_option_without_effect_is_rejected_in_a_campaign_a_scenario_and_a_request(
+    name: str, options: dict[str, Any], ignored: str, live: LiveCluster
+) -> None:
+    sentence = rejection(**SIMULATED, faults={name: options})
+    assert sentence.startswith(f"{name}: `{ignored}` has no effect ")
+    fault = {"fault": name, "options": options, "at_seconds": 0.2, "until_seconds": 0.4}
+    assert rejection(**SIMULATED, scenario={"faults": [fault]}) == sentence
+    with pytest.raises(BadInput) as error:
+        live.inject(name, **options)
+    assert (str(error.value), live.active_faults()) == (sentence, [])
 
 
 @pytest.mark.parametrize("others", [{}, {"shape": "halves"}, {"from": "n1"}, {"sides": [["n1"]]}])
@@ -97,36 +126,101 @@ def test_a_target_that_names_nothing_is_an_error_even_if_it_has_no_effect(others
             load(**SIMULATED, **keys)
 
 
-def test_a_name_leaves_out_what_is_not_done_and_each_warning_has_its_line(tmp_path: Path, caplog) -> None:
-    (tmp_path / "test.yaml").write_text(
-        "cluster: simulated\nseeds: [1, 2]\ncases:\n"
-        "- systems: raft\n"
-        "  faults:\n"
-        "  - partition: {target: n5}\n"
-        "  - partition: {shape: halves, target: n5}\n"
-        "  - mine: [kill: {weight: 2, at_seconds: [1], first_seconds: 3}]\n"
-        "- systems: {maelstrom: {bin: 'true', topology: line, clock: real}}\n"
-        "  workloads: [echo, broadcast]\n"
-    )
-    cases = load_campaign(tmp_path / "test.yaml")
-    assert [case.case for case in cases if case.seed == 1] == snapshot(
+def test_other_keys_without_effect_are_rejected() -> None:
+    late = {"both": [{"kill": {"at_seconds": [30]}}, "partition"]}
+    assert [
+        rejection(systems="raft", **keys)
+        for keys in [
+            {"faults": {"kill": {"weight": 2}}},
+            {"faults": {"kill": {"at_seconds": [1], "first_seconds": 3}}},
+            {"faults": late},
+            {"clients": {"bursts_at": [3]}},
+            {"clients": {"resend": True, "attempts": 1}},
+            {"clients": {"after_first_fault": True}},
+            {"clients": {"dedicated_readers": True}, "checks": {"checkers": ["staleness"]}},
+            {"checks": {"staleness_limit_ms": 5}},
+            {"checks": {"options": {"isolation": {"level": "serializable"}}}},
+            {"simulation": {"lost": 0.1, "liveness_seconds": 0}},
+        ]
+    ] == snapshot(
         [
-            "raft, register, partition(target=n5), seed 1",
-            "raft, register, partition(shape=halves), seed 1",
-            "raft, register, mine, seed 1",
+            "kill: `weight` has no effect outside a `mix` of several faults: remove it",
+            "kill: `first_seconds` has no effect next to `at_seconds`: remove it",
+            "kill: `at_seconds` has no effect after `duration_seconds`: choose an earlier time, or a longer run",
+            "clients: `bursts_at` has no effect without `rate_per_second`: add that, or remove it",
+            "clients: `resend` has no effect with `attempts: 1`: allow more attempts, or remove it",
+            "clients: `after_first_fault` has no effect without `faults`: add a fault, or remove it",
+            "clients: `dedicated_readers` has no effect unless the checkers reject the workload's stale reads: change either, or remove it",
+            "checks: `staleness_limit_ms` has no effect without the checker `staleness`: add that to `checkers`, or remove it",
+            "checks.options: `isolation` has no effect because that checker does not run: add it to `checkers`, or remove its options",
+            "simulation: `lost` has no effect on a local cluster: write `cluster: simulated`, or remove it",
+        ]
+    )
+
+
+def test_a_setting_may_affect_only_some_cases_whose_names_show_it(tmp_path: Path, caplog) -> None:
+    path = tmp_path / "test.yaml"
+    top = "cluster: simulated\nsystems: {maelstrom: {bin: 'true', topology: line, clock: real}}\n"
+    for rest in ("workloads: [echo, broadcast]\n", "cases:\n- workloads: echo\n- workloads: broadcast\n"):
+        path.write_text(top + rest)
+        assert [case.case for case in load_campaign(path)] == [
             "true(clock=real), echo, none, seed 1",
             "true(topology=line, clock=real), broadcast, none, seed 1",
         ]
-    )
-    assert cases[2].nemesis.name == "partition(shape=halves)"
-    assert [message.replace(f"{tmp_path}/", "") for message in caplog.messages] == snapshot(
-        [
-            "warning: test.yaml:7: partition: `target` has no effect with the shape `halves`: remove one of the two, or name the sides with `sides`",
-            "warning: test.yaml:8: kill: `weight` has no effect outside a `mix` of several faults: remove it",
-            "warning: test.yaml:8: kill: `first_seconds` has no effect next to `at_seconds`: remove it",
-            "warning: test.yaml:9: maelstrom: `topology` has no effect in the workload `echo`, which suggests no neighbors: remove it",
-        ]
-    )
+    assert "test.yaml:2: maelstrom: `topology` has no effect in the workload `echo`" in caplog.text
+    path.write_text(top + "cases:\n- workloads: [echo, g-set]\n- {systems: raft, workloads: register}\n")
+    with pytest.raises(BadInput, match=r"test.yaml:2: maelstrom: `topology` has no effect"):
+        load_campaign(path)
+
+
+def test_an_effect_in_another_item_does_not_excuse_a_setting(tmp_path: Path) -> None:
+    faults = "faults:\n- partition: {target: n5}\n- partition: {shape: halves, target: n5}\n"
+    (tmp_path / "test.yaml").write_text(f"systems: raft\nseeds: [1, 2]\n{faults}")
+    with pytest.raises(BadInput, match=r"test.yaml:5: partition: `target` has no effect"):
+        load_campaign(tmp_path / "test.yaml")
+
+
+def test_a_campaign_is_right_if_its_setting_has_an_effect_with_or_without_the_flags(tmp_path: Path, caplog) -> None:
+    path, simulated = tmp_path / "test.yaml", Overrides(cluster="simulated")
+    path.write_text("systems: raft\nsimulation: {lost: 0.1}\n")
+    assert load_campaign(path, simulated) and campaign_entries(path, is_simulated=True) and not caplog.messages
+    path.write_text("systems: raft\nfaults: {partition: {block: refuse}}\n")
+    assert [case.nemesis.name for case in load_campaign(path, simulated)] == ["partition"]
+    assert "`block` has no effect" in caplog.text
+    path.write_text("systems: raft\nfaults: {partition: {shape: halves, target: leader}}\n")
+    with pytest.raises(BadInput, match="`target` has no effect"):
+        load_campaign(path, simulated)
+
+
+def test_a_flag_that_no_case_uses_is_rejected() -> None:
+    scenario, ordinary = load(**SIMULATED, scenario={"faults": []}), load(**SIMULATED)
+    for overrides in (Overrides(duration_seconds=9), Overrides(replicas=5)):
+        reject_ignored_overrides(overrides, [scenario, ordinary])
+        with pytest.raises(BadInput, match="has no effect on a scenario"):
+            reject_ignored_overrides(overrides, [scenario])
+    reject_ignored_overrides(Overrides(replicas=3), [scenario])
+
+
+def test_the_stored_finding_of_a_search_may_have_a_setting_without_effect(tmp_path: Path) -> None:
+    path = tmp_path / "finding-1.yaml"
+    path.write_text("systems: raft\nfaults: {kill: {weight: 2}}\n")
+    with pytest.raises(BadInput, match="`weight` has no effect"):
+        load_campaign(path)
+    (tmp_path / SEARCH_STATE).touch()
+    assert load_campaign(path)
+
+
+@pytest.mark.slow
+def test_every_planned_run_of_a_search_can_be_saved_as_a_campaign() -> None:
+    with assuming_namespaces():
+        subjects = subjects_of(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml")
+        search = Search(subjects, new_state(subjects, 1))
+        trials = [trial for trial in islice(predict_trials(search, 90), 90) if trial.purpose != "values"]
+        assert any(options.get("rolling") for trial in trials for _, options in trial.choice.named_faults)
+        for trial in trials:
+            saved = load(**subjects[0].campaign_for_users(trial.choice))
+            times = [[stream.at_seconds for stream in case.nemesis.streams] for case in (saved, search.case_of(trial))]
+            assert times[0] == times[1]
 
 
 @pytest.mark.slow
@@ -142,29 +236,31 @@ def test_a_stored_run_keeps_the_meaning_that_its_options_had(tmp_path: Path) -> 
 
 
 @pytest.mark.slow
-def test_a_simulated_trigger_hits_the_stated_target(caplog) -> None:
-    def kills(**trigger: str) -> set[str]:
-        fault = {"target": "n3", "for_seconds": 0.1, "trigger": {"event": "deliver", **trigger}}
-        return set(injected(load(**SIMULATED, faults={"kill": fault})))
+def test_a_simulated_trigger_hits_the_stated_target() -> None:
+    def faults(**trigger: str) -> dict[str, Any]:
+        return {"kill": {"target": "n3", "for_seconds": 0.1, "trigger": {"event": "deliver", **trigger}}}
 
-    assert (kills(), reasons(caplog)) == ({"n3"}, [])
-    assert kills(hits="replica") != {"n3"}
-    assert reasons(caplog) == snapshot(
-        ["kill: `target` has no effect with `hits: replica`: write `hits: target` in the trigger, or remove it"]
+    assert set(injected(load(**SIMULATED, faults=faults()))) == {"n3"}
+    assert rejection(**SIMULATED, faults=faults(hits="replica")) == snapshot(
+        "kill: `target` has no effect with `hits: replica`: write `hits: target` in the trigger, or remove it"
     )
 
 
-def test_triggers_and_flows_report_the_options_that_they_do_not_use(shop: Path, caplog) -> None:
+def test_triggers_and_flows_reject_the_options_that_they_do_not_use(shop: Path) -> None:
+    reasons = []
     for workload, fault in [
         ("register", {"kill": {"target": "db", "trigger": {"log": "x", "hits": "replica"}}}),
         ("register", {"partition": {"trigger": {"log": "x", "hits": "replica"}}}),
-        ("register", {"reset": {"target": "db", "share": 0.5, "trigger": {"step": "request"}}}),
+        ("register", {"reset": {"share": 0.5, "trigger": {"step": "request"}}}),
+        ("register", {"reset": {"target": "db", "trigger": {"step": "request"}}}),
         ("register", {"reset": {"from": "client", "trigger": {"step": "request", "from": "api"}}}),
-        ("flows", {"kill": {"target": "one", "every_seconds": 2}}),
-        ("flows", {"lose-response": {"from": "api", "target": "db", "share": 0.5}}),
+        ("flows", {"kill": {"target": "one"}}),
+        ("flows", {"kill": {"every_seconds": 2}}),
+        ("flows", {"lose-response": {"from": "api", "share": 0.5}}),
+        ("flows", {"lose-response": {"from": "api", "target": "db"}}),
     ]:
-        load(systems=str(shop), workloads=workload, faults=fault)
-    assert reasons(caplog) == snapshot(
+        reasons.append(rejection(systems=str(shop), workloads=workload, faults=fault))
+    assert reasons == snapshot(
         [
             "kill: `hits` has no effect next to `target`: remove one of the two",
             "partition: `hits` has no effect because the fault uses no `target` with these options: change the options, or remove it",
@@ -184,7 +280,6 @@ def test_triggers_and_flows_report_the_options_that_they_do_not_use(shop: Path, 
         ("flows", {"reset": {"target": "api", "to": "db"}}),
     ]:
         load(systems=str(shop), workloads=workload, faults=fault)
-    assert not reasons(caplog)
 
 
 @pytest.mark.parametrize(
@@ -196,10 +291,10 @@ def test_triggers_and_flows_report_the_options_that_they_do_not_use(shop: Path, 
         ({"lose-response": {"from": "api", "connection": "hang", "trigger": {"step": "response"}}}, False),
     ],
 )
-def test_a_duration_is_reported_if_the_fault_has_none(shop: Path, caplog, fault: dict, is_ignored: bool) -> None:
+def test_a_duration_is_rejected_if_the_fault_has_none(shop: Path, fault: dict, is_ignored: bool) -> None:
     ((name, options),) = fault.items()
-    load(systems=str(shop), faults={name: {**options, "for_seconds": 1}})
-    assert ["`for_seconds` has no effect" in reason for reason in reasons(caplog)] == ([True] if is_ignored else [])
+    with pytest.raises(BadInput, match="`for_seconds` has no effect") if is_ignored else nullcontext():
+        load(systems=str(shop), faults={name: {**options, "for_seconds": 1}})
 
 
 def test_a_builtin_campaign_gets_no_warning_on_another_cluster(caplog) -> None:
@@ -222,9 +317,5 @@ def test_a_search_does_not_name_a_run_after_options_that_the_campaign_overrides(
         (subject,) = subjects_of(campaign)
         assert (subject.allowed("partition", isolation) is not None) == is_allowed
     assert not caplog.messages
-    subjects_of(shop)
-    assert caplog.messages == snapshot(
-        [
-            "warning: shop: `survives`: restart: `between_seconds` has no effect without `rolling`: add `rolling: true`, or remove it"
-        ]
-    )
+    with pytest.raises(BadInput, match="shop: `survives`: restart: `between_seconds` has no effect without `rolling`"):
+        subjects_of(shop)

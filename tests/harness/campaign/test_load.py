@@ -148,18 +148,18 @@ def test_clients_that_cannot_follow_a_leader_get_a_single_warning(tmp_path: Path
 
 
 @pytest.mark.parametrize(
-    ("options", "mode", "warnings"),
+    ("options", "mode", "is_ignored"),
     [
-        ("read_replicas: true", "n1", 1),
-        ("read_replicas: true", "leader", 0),
-        ("read_replicas: false", "n1", 0),
-        ("", "n1", 0),
+        ("read_replicas: true", "n1", True),
+        ("read_replicas: true", "leader", False),
+        ("read_replicas: false", "n1", False),
+        ("", "n1", False),
     ],
 )
-def test_read_replicas_warns_if_the_client_mode_ignores_it(tmp_path, caplog, options, mode, warnings):
+def test_read_replicas_is_rejected_if_the_client_mode_ignores_it(tmp_path, options, mode, is_ignored):
     workloads = f"workloads: {{list-append: {{{options}}}}}"
-    load(tmp_path, f"{{systems: partitioned, {workloads}, clients: {{mode: {mode}}}, faults: [none, kill]}}")
-    assert len(caplog.records) == caplog.text.count("`read_replicas` has no effect") == warnings
+    with pytest.raises(BadInput, match="`read_replicas` has no effect") if is_ignored else nullcontext():
+        load(tmp_path, f"{{systems: partitioned, {workloads}, clients: {{mode: {mode}}}, faults: [none, kill]}}")
 
 
 def test_readers_are_not_shown_where_every_other_client_only_reads(tmp_path: Path) -> None:

@@ -172,7 +172,7 @@ def test_invalid_requests_change_nothing(cluster: LiveCluster, fake: FakeCluster
             "unknown fault 'partiton': did you mean 'partition'?",
             "fault 'kill': unknown option 'tagret': did you mean 'target'?",
             "unknown target 'n7' (the replicas are n1 to n3): did you mean 'n3'?",
-            "fault 'partition': the option 'target' has no effect with shape 'halves': leave out one of the two",
+            "partition: `target` has no effect with the shape `halves`: remove one of the two, or name the sides with `sides`",
             "disk-full: the replicas of raft were started without intercepting their writes: use a campaign",
             "join: this cluster was started without spare replicas: use the fault `leave`, and heal it",
             "replace: this cluster was started without spare replicas: leave out the option `by`",

@@ -1,4 +1,4 @@
-"""Every key of a system description has an effect, is rejected, or gets a warning.
+"""Every key of a system description has an effect or is rejected.
 
 A key has an effect if changing it changes what the system hands to the cluster, the clients or the checkers. A new key fails
 `test_the_examples_have_every_key` until it is in `OPTIONAL`, `HTTP` or `COMMAND`, and the other tests until `observe` shows its effect.
@@ -31,11 +31,10 @@ from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.engine.assertions import fails_now, run_command
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.clients import ClientsSpec
-from rashomon.harness.systems import ignored_keys
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.harness.systems.external_loader import load_external_system, reject_ignored_keys
 from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.systems.place import Place
 from rashomon.harness.workloads.register import Register
@@ -223,9 +222,8 @@ ONLY_IN_A_RUNNING_SEARCH = {"quiet_seconds", "keep_ids", "skip"}
 class Descriptions:
     """Writes and loads descriptions in a directory that has the files which they name."""
 
-    def __init__(self, directory: Path, caplog: pytest.LogCaptureFixture) -> None:
+    def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._caplog = caplog
         self._numbers = count()
         methods = "def connect(self, host, timeout): ...\n    def role(self): ...\n    def compact(self, host): ...\n"
         methods += "    def dequeue(self, key): ...\n"
@@ -238,25 +236,23 @@ class Descriptions:
         (directory / "variables").write_text("SIZE=1\n")
 
     def load(self, data: dict[str, Any]) -> ExternalSystem | None:
-        """Return the system, or None if the description is rejected. `warnings` then has its warnings."""
+        """Return the system, or None if the description is rejected. `error` then has the reason."""
         path = self._directory / f"system-{next(self._numbers)}.yaml"
         path.write_text(json.dumps(data))
-        self._caplog.clear()
         try:
-            return load_external_system(str(path))()
-        except BadInput:
+            reject_ignored_keys(str(path))
+        except BadInput as error:
+            self.error = str(error).rpartition(".yaml:1: ")[2]
             return None
-        finally:
-            self.warnings = [message.rpartition(".yaml:1: ")[2] for message in self._caplog.messages]
+        return load_external_system(str(path))()
 
     def silently_ignored(self, data: dict[str, Any], paths: list[KeyPath]) -> list[KeyPath]:
-        """Return those of the keys at `paths` that are accepted without a warning, although changing them changes nothing."""
+        """Return those of the keys at `paths` that are accepted, although changing them changes nothing."""
         if (system := self.load(data)) is None:
             return []
-        warnings = " ".join(self.warnings)
         original = observe(system)
         ignored = []
-        for path in (path for path in paths if f"`{path[0]}" not in warnings):
+        for path in paths:
             changed = next(filter(None, map(self.load, variants(data, path))), None)
             if changed is not None and observe(changed) == original:
                 ignored.append(path)
@@ -264,8 +260,8 @@ class Descriptions:
 
 
 @pytest.fixture
-def descriptions(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> Descriptions:
-    return Descriptions(tmp_path, caplog)
+def descriptions(tmp_path: Path) -> Descriptions:
+    return Descriptions(tmp_path)
 
 
 def variants(data: dict[str, Any], path: KeyPath) -> Iterator[dict[str, Any]]:
@@ -383,7 +379,10 @@ def test_the_examples_have_every_key() -> None:
 def test_no_key_is_silently_ignored(start: str, client: str, descriptions: Descriptions) -> None:
     base = STARTS[start] | CLIENTS[client]
     accepted = {key: value for key, value in OPTIONAL.items() if descriptions.load(base | {key: value})}
-    assert descriptions.load(base | accepted) is not None
+    if "cache_seconds" in accepted:
+        del accepted["converges"]  # the two exclude each other
+        assert descriptions.silently_ignored(base | {"converges": False}, [("converges",)]) == []
+    assert descriptions.load(base | accepted) is not None, descriptions.error
     ignored = descriptions.silently_ignored(base | accepted, paths_in(base | accepted, *base, *accepted))
     for key, value in accepted.items():
         ignored += descriptions.silently_ignored(base | {key: value}, [(key,)])
@@ -393,7 +392,7 @@ def test_no_key_is_silently_ignored(start: str, client: str, descriptions: Descr
 @pytest.mark.slow
 def test_no_key_of_http_is_silently_ignored(descriptions: Descriptions) -> None:
     data = STARTS["compose"] | {"http": HTTP}
-    assert descriptions.load(data) is not None and not descriptions.warnings
+    assert descriptions.load(data) is not None
     ignored = descriptions.silently_ignored(data, paths_in(data, "http"))
     for key in HTTP.keys() - {"port", "operations", "login"}:
         alone = STARTS["compose"] | {"http": CLIENTS["http"]["http"] | {key: HTTP[key]}}
@@ -404,7 +403,7 @@ def test_no_key_of_http_is_silently_ignored(descriptions: Descriptions) -> None:
 @pytest.mark.slow
 def test_no_key_of_sql_is_silently_ignored(descriptions: Descriptions) -> None:
     data = STARTS["run"] | {"sql": SQL, "leader_role": "primary"}
-    assert descriptions.load(data) is not None and not descriptions.warnings
+    assert descriptions.load(data) is not None
     assert descriptions.silently_ignored(data, paths_in(data, "sql")) == []
 
 
@@ -413,7 +412,7 @@ def test_no_key_of_command_is_silently_ignored(descriptions: Descriptions, tmp_p
     (tmp_path / "kv").touch(mode=0o755)  # without `image_of`, the program has to be installed
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     data = STARTS["compose"] | {"command": COMMAND}
-    assert descriptions.load(data) is not None and not descriptions.warnings
+    assert descriptions.load(data) is not None
     at_its_default = ("command", "chooses_server")  # it excludes `default_port`
     assert descriptions.silently_ignored(data, paths_in(data, "command")) == [at_its_default]
     data = STARTS["compose"] | {"command": COMMAND_WITHOUT_PROMPT}
@@ -437,29 +436,29 @@ def test_a_monitor_gets_no_clients(descriptions: Descriptions) -> None:
         assert Description.model_validate(MONITORED | CLIENTS["http"] | wrong).problem_of_lists(2)
 
 
-def test_a_key_without_effect_is_explained(descriptions: Descriptions, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ignored_keys, "is_in_runner", lambda: True)
+def test_a_key_without_effect_is_explained(descriptions: Descriptions) -> None:
     http = CLIENTS["http"]["http"]
     known = {"pairs": [["pay"]], "by": ["kill"], "damage": ["sum"], "reason": "known"}
-    warnings = []
+    kinds, errors = {"store": STARTS["kinds"]["kinds"]["store"]}, []
     for data in [
-        {"kinds": {"store": STARTS["kinds"]["kinds"]["store"]}, "prepare": "init", "user": "nobody", "http": http},
-        {"run": "server", "levels": OPTIONAL["levels"], "converges": False, "cache_seconds": 1.0, "http": http},
-        {"run": "server", "options": {"COUNT": 3}, "python": "python3", "http": http},
+        {"kinds": kinds, "prepare": "init", "http": http},
+        {"kinds": kinds, "user": "nobody", "http": http},
+        {"run": "server", "levels": OPTIONAL["levels"], "http": http},
+        {"run": "server", "converges": False, "cache_seconds": 1.0, "http": http},
+        {"run": "server", "options": {"COUNT": 3}, "http": http},
         {"addresses": ["db1"], "options": {"size": 3, "host": "a"}, "http": http | {"headers": {"Host": "{host}"}}},
         {**STARTS["compose"], "http": {"port": 80, "values": "strings", "recording": "ann.har"}},
         {"run": "server", "http": http | {"login": HTTP["login"]}},
         {**STARTS["compose"], "http": http | {"recording": {"files": "ann.har", "accept": [known]}}},
     ]:
-        assert descriptions.load(data) is not None
-        warnings += descriptions.warnings
-    assert warnings == snapshot(
+        assert descriptions.load(data) is None
+        errors.append(descriptions.error)
+    assert errors == snapshot(
         [
             "`prepare` has no effect because every kind has its own `prepare`: remove it",
             "`user` has no effect because every kind has its own `user`: remove it",
             "`levels` has no effect without the option `isolation`: add that to `options`, or remove it",
             "`cache_seconds` has no effect with `converges: false`: remove one of the two",
-            "`python` has no effect in the runner container, which installs the client's packages in its own Python",
             "`options.COUNT` has no effect on scripts, because Rashomon sets $COUNT itself: rename it",
             "`options.size` has no effect because no request has the placeholder {size}: remove it",
             "`http.values` has no effect without `operations`: remove it",
@@ -467,6 +466,16 @@ def test_a_key_without_effect_is_explained(descriptions: Descriptions, monkeypat
             "`http.recording.accept.0.by` has no effect next to `pairs`, since a race has no fault: remove it",
         ]
     )
+
+
+def test_a_key_without_effect_stops_a_new_test_but_not_the_reading_of_a_stored_run(tmp_path: Path) -> None:
+    path, http = tmp_path / "store.yaml", {"port": 80, "operations": OPERATIONS | {"write": WRITE}}
+    path.write_text(json.dumps(STARTS["run"] | {"http": http, "converges": False, "cache_seconds": 1.0}))
+    assert make_system(str(path))
+    with pytest.raises(BadInput, match=r"store.yaml:1: `cache_seconds` has no effect"):
+        parse_campaign({"systems": str(path)}, Path("test.yaml"))
+    with pytest.raises(BadInput, match=r"store.yaml:1: `cache_seconds` has no effect"):
+        campaign_entries(path)
 
 
 WRITE = {"request": "PUT /{key}", "body": "{value}"}
@@ -531,11 +540,11 @@ def test_the_operations_of_a_builtin_system_for_other_workloads_are_not_listed()
     assert not_tested("etcd", "read", "write", "delete") == ["`cas`"]
 
 
-def test_each_option_of_a_program_is_accounted_for(caplog: pytest.LogCaptureFixture) -> None:
+def test_each_option_of_a_program_is_accounted_for() -> None:
     # These take effect in every run, which tests/simulation/simulator/programs/ shows with real programs.
     always_used = {"bin", "args", "clock", "init_timeout_seconds", "max_messages_per_second"}
     assert MaelstromOptions.model_fields.keys() - always_used == {"topology"}
     system = {"maelstrom": {"bin": "true", "clock": "real", "topology": "line"}}
-    for workload, is_ignored in (("broadcast", False), ("g-set", True)):
-        parse_campaign({"systems": system, "workloads": workload}, Path("test.yaml"))
-        assert ("`topology` has no effect" in caplog.text) == is_ignored
+    parse_campaign({"systems": system, "workloads": "broadcast"}, Path("test.yaml"))
+    with pytest.raises(BadInput, match="`topology` has no effect"):
+        parse_campaign({"systems": system, "workloads": "g-set"}, Path("test.yaml"))

@@ -21,7 +21,7 @@ import subprocess
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, NotRequired, TypedDict
+from typing import Any, TypedDict
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.process_ids import is_alive
@@ -47,8 +47,6 @@ class FaultSummary(TypedDict):
     evidence: str
     stops_targets: bool
     """Whether the fault is in effect only while its targets are down or paused."""
-    warnings: NotRequired[list[str]]
-    """A controller that an earlier version has started sends none."""
 
 
 class FaultState(TypedDict):

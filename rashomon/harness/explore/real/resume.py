@@ -16,6 +16,7 @@ from typing import Any
 
 import yaml
 
+from rashomon.harness.campaign.load import SEARCH_STATE
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.explore.real.choice import RunChoice, split_named
 from rashomon.harness.explore.real.earlier_formats import add_missing_damage, read_state
@@ -47,7 +48,7 @@ MAX_REGRESSIONS = 5
 """This many of the most recent findings are tried again. The number is small because a real run takes half a minute."""
 _BUILT_IN = "built-in"
 """Replaces the digest of a built-in system's file, which may change with Rashomon's version without ending a search."""
-STATE = "explore-real.json"
+STATE = SEARCH_STATE
 
 
 @dataclass
@@ -78,7 +79,7 @@ def save_state(directory: Path, state: SearchState, subjects: Sequence[Subject])
 
 def _campaign_text(finding: RealFinding, subject: Subject, directory: Path) -> str:
     best = finding.best
-    entry = subject.campaign(best.choice)
+    entry = subject.campaign_for_users(best.choice)
     tolerated = sorted({*finding.anomalies, *finding.accompanying} - {*finding.main_anomalies})
     campaign = {
         "name": entry["name"],

@@ -13,13 +13,14 @@ from typing import Any
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.campaign.defaults import distinct_workloads, functions_of, options_for_search
+from rashomon.harness.campaign.ignored_settings import ignored_in_faults
 from rashomon.harness.campaign.load import parse_generated_json
 from rashomon.harness.campaign.requirements import check_upgrades
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput, MissingAbility
-from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice
+from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice, split_named
 from rashomon.harness.explore.real.failed_restart import why_no_restart
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, FAULTS_BETWEEN_REPLICAS, MILD_LATENCY, Faults
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
@@ -27,7 +28,7 @@ from rashomon.harness.history.flow_trials import FLOWS, STEP_FAULTS
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.report.fault_kinds import RESTART
 from rashomon.harness.sources import short_name, source_of
-from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
+from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, NemesisSpec, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.maintenance import problem_of_maintenance
 from rashomon.harness.text import no_effect
@@ -187,6 +188,17 @@ class Subject:
         """Return the specification of a run. Raises `BadInput` if the run is invalid."""
         (case,) = load_entry(self.campaign(choice))
         return case
+
+    def campaign_for_users(self, choice: RunChoice) -> Entry:
+        """Return the campaign of a run without the options of faults that have no effect, which `rashomon run` rejects."""
+        case, faults = self.case(choice), []
+        for item, stream in zip(choice.faults, case.nemesis.streams, strict=True):
+            alone = case.model_copy(update={"nemesis": NemesisSpec(streams=[stream])})
+            ignored = {setting.key for setting in ignored_in_faults(alone, self.system)}
+            name, options = split_named(item) if "mix" not in item else ("", {})
+            kept = {key: value for key, value in options.items() if key not in ignored}
+            faults.append({name: kept} if name else item)
+        return self.campaign(replace(choice, faults=faults))
 
     def why_impossible(self, choice: RunChoice) -> str | None:
         failures = (why_no_restart(self.system, fault, options) for fault, options in choice.named_faults)
@@ -355,11 +367,14 @@ class Subject:
     def _context(self) -> RunContext:
         return fault_context(self.cases[0], self.system)
 
-    def warn_of_survived_faults(self) -> None:
-        """Log a warning for each option in the description's `survives` that has no effect."""
+    def check_survived_faults(self) -> None:
+        """Reject an option in the description's `survives` that has no effect, unless the campaign may be the reason."""
         for fault, options in self.system.survived_faults if "faults" not in self.entry else ():
             for option, reason in self._ignored(fault, options).items():
-                _log.warning("warning: %s: `survives`: %s: %s", self.name, fault, no_effect(option, reason))
+                sentence = f"{self.name}: `survives`: {fault}: {no_effect(option, reason)}"
+                if self.entry.keys().isdisjoint({"cluster", "replicas"}):
+                    raise BadInput(sentence)
+                _log.warning("warning: %s", sentence)
 
     def declared_options(self, fault: str) -> list[dict[str, Any]]:
         """Return each set of options with which the campaign lists a fault. Without `faults`, the system's list counts."""
@@ -396,7 +411,7 @@ def make_subjects(entries: Sequence[Entry], is_chosen: Callable[[RunSpec], bool]
     entries = [entry for entry in entries if not entry.get("scenario")]
     subjects = [Subject(entry, cases) for entry in entries if (cases := [*filter(is_chosen, load_entry(entry))])]
     for subject in subjects:
-        subject.warn_of_survived_faults()
+        subject.check_survived_faults()
     return subjects
 
 
