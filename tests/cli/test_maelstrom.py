@@ -18,7 +18,7 @@ from inline_snapshot import snapshot
 
 import rashomon
 from rashomon.cli.maelstrom.challenges import CHALLENGES
-from rashomon.cli.maelstrom.nemesis import VARIANTS_BY_FAULT
+from rashomon.cli.maelstrom.nemesis import VARIANTS_BY_FAULT, usable_variants
 from rashomon.cli.main import main
 from rashomon.faults.schedule import plan_injections
 from rashomon.harness.campaign.load import load_campaign
@@ -70,7 +70,7 @@ class TestTranslation:
     def test_every_option_reaches_the_campaign(self) -> None:
         cases = cases_of(
             "test --workload=txn-list-append --node-count=3 --concurrency=2n --time-limit 7 --rate 0.5 --latency 20 "
-            "--latency-dist uniform --topology tree4 --availability 0.9 --consistency-models read-committed,serializable "
+            "--latency-dist uniform --availability 0.9 --consistency-models read-committed,serializable "
             "--key-count 3 --max-txn-length 2 --max-writes-per-key 5 --test-count 2 --seed 8 first node -- --last"
         )
         case, options = cases[0], cases[0].workload.options
@@ -80,7 +80,7 @@ class TestTranslation:
         assert (case.simulation.delay_ms, case.simulation.jitter_ms, case.simulation.distribution) == (0, 40, "uniform")
         assert (options["keys"], options["steps"], options["writes_per_key"]) == (3, 2, 5)
         assert case.checks.options["isolation"]["level"] == "serializable"
-        assert case.system.options["topology"] == "tree4"
+        assert cases_of("test -w broadcast --topology tree4")[0].system.options["topology"] == "tree4"
         assert case.system.options["args"] == ["first", str(Path("node").absolute()), "--last"]
 
     @pytest.mark.parametrize(
@@ -134,7 +134,8 @@ class TestTranslation:
 
     @pytest.mark.parametrize(("nodes", "faults"), first_is_fast([(1, 2), (2, 6), (3, 6), (4, 6)]))
     def test_small_clusters_get_the_faults_that_are_possible(self, nodes: int, faults: int) -> None:
-        (case,) = cases_of(f"test --node-count {nodes} --nemesis {','.join(VARIANTS_BY_FAULT)}")
+        possible = [fault for fault in VARIANTS_BY_FAULT if usable_variants(fault, nodes)]
+        (case,) = cases_of(f"test --node-count {nodes} --nemesis {','.join(possible)}")
         assert len(case.allowed_faults) == faults
 
     @pytest.mark.parametrize("flags", ["--key-count 2", "--nemesis partition --node-count 1", "--topology line"])
