@@ -72,6 +72,11 @@ codecs.register_error(_ESCAPED, _escape)
 @click.option("--gaps", is_flag=True, help="For the model `revisions`: allow the store to skip revision numbers.")
 @click.option("--nil-is-unknown", is_flag=True,
               help="For Jepsen's formats: ignore reads that return nil, as Knossos does.")  # fmt: skip
+@click.option("--means", multiple=True, metavar="TEXT=MEANING",
+              help="What a result or an error stands for: `null` or `fail`, as in NOT_FOUND=null. `*` matches any text. "
+              "Can be repeated.")  # fmt: skip
+@click.option("--literal", is_flag=True,
+              help="Take the history as recorded, even if a second reading gives another verdict.")  # fmt: skip
 @click.option("--jobs", type=click.IntRange(1, 1024), metavar="N",
               help="The number of keys to check in parallel. Default: depends on the size of the history.")  # fmt: skip
 @click.option("--time-limit", type=SECONDS, default=60.0, show_default=True, metavar="SECONDS",
@@ -99,6 +104,8 @@ def check_command(
     initial: str | None,
     gaps: bool,
     nil_is_unknown: bool,
+    means: tuple[str, ...],
+    literal: bool,
     jobs: int | None,
     time_limit: float,
     memory_limit: int,
@@ -150,7 +157,8 @@ def check_command(
         if html is not None:
             validate_report_path(html, file)
             source = file if is_history_of_run(file) else open_for_report(file, format, limits)
-        if is_history_of_run(file) and (chosen_model, format, initial, nil_is_unknown) == (AUTO, AUTO, None, False):
+        has_reading_options = initial is not None or nil_is_unknown or means
+        if is_history_of_run(file) and chosen_model == format == AUTO and not has_reading_options:
             from rashomon.harness.runs.recheck import check_run  # slow: it imports every part of a run
 
             results = check_run(file, limits, linearization, trust, verdict_only, consistency)
@@ -167,6 +175,8 @@ def check_command(
                 nil_is_unknown=nil_is_unknown,
                 verdict_only=verdict_only,
                 consistency=consistency,
+                means=dict(text.rpartition("=")[::2] for text in means),
+                literal=literal,
             )
             results = [result]
     for result in results:

@@ -22,14 +22,15 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import filterfalse
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from rashomon.harness.checkers import other_readings
 from rashomon.harness.checkers.checker import CheckProgress, Limits, crashed
 from rashomon.harness.checkers.isolation import MODEL_NAMES as ISOLATION_LEVELS
 from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_list
+from rashomon.harness.checkers.isolation.models import MODEL_OF, ORDER_KINDS, TIME
 from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.model_choice import (
@@ -55,7 +56,7 @@ from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remar
 from rashomon.harness.checkers.text.other_keys import with_other_keys
 from rashomon.harness.checkers.text.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.unrecorded import check_what_was_recorded
-from rashomon.harness.checkers.value_suggestions import suggest_initial_value, suggest_other_readings
+from rashomon.harness.checkers.value_suggestions import suggest_initial_value, suggest_redelivery
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.directories import is_history_of_maelstrom, is_history_of_run, read_run_settings
@@ -65,6 +66,7 @@ from rashomon.harness.history.formats.reader import HistoryReader
 from rashomon.harness.history.formats.results import interpret_empty_queues, interpret_results
 from rashomon.harness.history.formats.transactions import look_for_transactions
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, describe_missing_processes
+from rashomon.harness.text import counted
 from rashomon.node.registry import unknown_name
 
 if TYPE_CHECKING:
@@ -99,6 +101,8 @@ def check(
     nil_is_unknown: bool = False,
     verdict_only: bool = False,
     consistency: str | None = None,
+    means: other_readings.Meanings | None = None,
+    literal: bool = False,
 ) -> Result:
     """Check a history for linearizability, another consistency model or an isolation level, and return the result.
 
@@ -125,6 +129,9 @@ def check(
       long as checking.
     - `consistency`: "linearizable", "sequential" or "causal". The verdict then refers to this consistency model, and
       `statistics["strongest"]` names the strongest of the three that holds. Not available for transactions.
+    - `means`: what results and errors stand for, as in `{"NOT_FOUND": "null", "READONLY": "fail"}`. `*` matches any text.
+    - `literal`: if true, the history is taken as recorded. By default, the verdict is `unknown` if a result, an error,
+      rounded times or unmarked final reads can be read in two ways that give different verdicts.
 
     Raises `BadInput` if the history is unreadable or malformed, or if the model is faulty or does not match the
     history.
@@ -150,10 +157,14 @@ def check(
         wants_order=consistency is not None or linearization,
         nil_is_unknown=nil_is_unknown,
         verdict_only=verdict_only,
+        meanings=means or {},
+        is_literal=literal,
     )
     if isinstance(history, str | PathLike | HistoryReader):
-        return history_check.of_file(history, format)
-    return history_check.of_list(history)
+        result = history_check.of_file(history, format)
+    else:
+        result = history_check.of_list(history)
+    return other_readings.doubt_rounded_times(result) if _needs_times(model, consistency) and not literal else result
 
 
 @dataclass(frozen=True)
@@ -169,13 +180,21 @@ class _HistoryCheck:
     """Whether the options ask about an order of the operations, which a `RuleModel` does not define."""
     nil_is_unknown: bool
     verdict_only: bool
+    meanings: other_readings.Meanings
+    is_literal: bool
+
+    def _level(self, has_transactions: Callable[[], bool]) -> str | None:
+        level = _isolation_level(self.model, self.consistency, has_transactions)
+        if level and self.meanings:
+            raise BadInput("--means does not apply to transactions: remove it")
+        return level
 
     def of_list(self, history: PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation]) -> Result:
         if isinstance(history, PairedOperations):
             has_transactions, _ = look_for_transactions(history.operations or history.failed)
         else:
             has_transactions, history = look_for_transactions(_iterable(history))
-        if level := _isolation_level(self.model, self.consistency, lambda: has_transactions):
+        if level := self._level(lambda: has_transactions):
             return check_list(history, level, self.limits, self.initial)
         record = history if isinstance(history, PairedOperations) else record_from(history)
         result = self._of_record(record, "the history", _locate_event)
@@ -188,7 +207,7 @@ class _HistoryCheck:
             reader = (
                 file if isinstance(file, HistoryReader) else open_history(Path(path), format, progress.report_bytes)
             )
-            if level := _isolation_level(self.model, self.consistency, lambda: reader.has_transactions):
+            if level := self._level(lambda: reader.has_transactions):
                 return self._of_transaction_file(reader, level, progress)
             if self.nil_is_unknown and reader.format not in JEPSEN_FORMATS:
                 raise BadInput(
@@ -227,13 +246,15 @@ class _HistoryCheck:
 
     def _read_and_check_operations(self, reader: HistoryReader, progress: _ReadingProgress, whole: bool) -> Result:
         record = reader.read(progress.report_operations, whole)
-        nil_reads = sum(map(is_read_of_nil, record.operations)) if reader.format in JEPSEN_FORMATS else 0
-        if nil_reads and self.nil_is_unknown:
-            record.operations = list(filterfalse(is_read_of_nil, record.operations))
+        nil_reads = sum(map(is_read_of_nil, record.operations)) if self.nil_is_unknown else 0
+        if nil_reads:
+            record = other_readings.without_nil_reads(record)
         result = self._of_record(record, str(reader.path), reader.locate, reader)
         if not record.has_times:
             result = name_positions(result, record.lines)
-        return _explain_nil(result, nil_reads, self.nil_is_unknown) if nil_reads else result
+        if nil_reads:
+            result = replace(result, sentence=f"{result.sentence}; {counted(nil_reads, 'read')} of nil ignored")
+        return result
 
     def _of_record(
         self, record: PairedOperations, name: str, locate: Locate, reader: HistoryReader | None = None
@@ -241,11 +262,14 @@ class _HistoryCheck:
         is_run = record.is_from_run or (reader is not None and is_history_of_run(reader.path))
         if _is_builtin(self.model):
             _lowercase_function_names(record)
+        record = other_readings.with_meanings(record, self.meanings)
+        if _is_builtin(self.model):
             if record.is_from_rows:
                 name_of_model = self.model if isinstance(self.model, str) else getattr(self.model, "name", "")
                 interpret_results(record, self.initial, traits_by_name(name_of_model).write_may_be_rejected)
             elif not is_run:
                 interpret_empty_queues(record)
+        is_from_jepsen = reader is not None and reader.format in JEPSEN_FORMATS
         is_from_maelstrom = record.is_from_programs or (reader is not None and _is_from_maelstrom(reader, record))
         chosen = self._choose_model(record, locate, reader, is_from_maelstrom)
         if self.consistency not in (None, "linearizable") and not record.has_processes:
@@ -266,13 +290,29 @@ class _HistoryCheck:
             if doubt is not None:
                 return replace(result, verdict="unknown", sentence=doubt, findings=[])
         if self.model == AUTO and result.verdict == "violation" and not self.wants_order:
-            is_from_jepsen = reader is not None and reader.format in JEPSEN_FORMATS
             result = suggest_eventual_model(result, record, chosen, self.limits, is_from_jepsen)
         if self.initial is None and traits.has_initial_value:
             suggest_initial_value(result, record, type(chosen), self.limits)
         if not is_run and not is_from_maelstrom:
-            suggest_other_readings(result, record, run_checker)
+            suggest_redelivery(result)
+            if not self.is_literal:
+                result = self._under_other_readings(result, record, locate, chosen, is_from_jepsen)
         return add_maelstrom_remarks(result) if is_from_maelstrom else result
+
+    def _under_other_readings(
+        self, result: Result, record: PairedOperations, locate: Locate, model: Model, is_from_jepsen: bool
+    ) -> Result:
+        checker = Linearizable() if isinstance(self.checker, Linearizable) else self.checker  # the doubts need findings
+        run_checker = partial(_run_checker, locate=locate, model=model, checker=checker, limits=self.limits)
+        with suppress(BadInput):  # the model's reads may be unable to return null
+            if result.verdict == "valid":
+                return other_readings.doubt_failures(result, record, run_checker, self.meanings)
+            if result.verdict == "violation" and _is_builtin(self.model):
+                result = other_readings.doubt_results(result, record, run_checker)
+        may_ignore_nil = is_from_jepsen and traits_of(model).has_initial_value and "null" not in self.meanings.values()
+        if result.verdict == "violation" and may_ignore_nil:
+            result = other_readings.doubt_nil_reads(result, record, run_checker)
+        return other_readings.doubt_final_reads(result)
 
     def _choose_model(
         self, record: PairedOperations, locate: Locate, reader: HistoryReader | None, is_from_maelstrom: bool
@@ -321,25 +361,11 @@ def _isolation_level(
     return model
 
 
-def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
-    """Add a note to the result about the reads of `nil` in a Jepsen history.
-
-    If `is_unknown` is true, these reads were ignored, and the summary says how many there were. Otherwise, a violation
-    that involves such a read gets a warning that suggests `--nil-is-unknown`.
-    """
-    reads = f"{nil_reads:,} reads" if nil_reads > 1 else "1 read"
-    if is_unknown:
-        return replace(result, sentence=f"{result.sentence}; {reads} of nil ignored")
-    shown = [operation for finding in result.findings for operation in finding.operations]
-    if result.verdict == "violation" and any(
-        operation["f"] == "read" and operation["result"] is None for operation in shown
-    ):
-        warning = (
-            f"nil in {reads} was interpreted as null: if nil means that the result is unknown, as in Knossos, add "
-            "--nil-is-unknown"
-        )
-        result.statistics.setdefault("warning", warning)
-    return result
+def _needs_times(model: Model | type[Model] | str, consistency: str | None) -> bool:
+    """Return whether the requested consistency model or isolation level depends on real time."""
+    if isinstance(model, str) and model in MODEL_OF:
+        return TIME in ORDER_KINDS[MODEL_OF[model].order]
+    return consistency in (None, "linearizable")
 
 
 def _run_checker(
@@ -363,7 +389,7 @@ def _run_checker(
     except Exception as error:
         result = crashed(chosen.name if isinstance(model, RuleModel) else checker.name, error)
     result = with_other_keys(result, lambda: record.operations)
-    add_reading_notes(result, record.warning, record.notes)
+    add_reading_notes(result, record.notes, record.has_rounded_times)
     result.statistics.setdefault("model", chosen.name)
     result.statistics.setdefault("seconds", round(time.monotonic() - began, 3))
     return result

@@ -58,7 +58,7 @@ def check_what_was_recorded(
         f"{locate(first)}: the {missing} of this {first.f} was not recorded, and could explain what looks like a violation: "
         f"{advice}"
     )
-    return CheckResult(result.checker, "unknown", sentence, statistics=_counts(result))
+    return undecided(result, sentence)
 
 
 def _lacks_value(operation: HistoryOperation) -> bool:
@@ -79,7 +79,8 @@ def _lacks_result(operation: HistoryOperation) -> bool:
     return operation.type == "ok" and not operation.has_result and (operation.f in RETURNING or is_single_poll)
 
 
-def _counts(result: CheckResult) -> dict[str, object]:
-    """Return the statistics that describe the history, and not its apparent violation."""
-    names = ("operations", "ok", "crashed", "failed", "model", "seconds", "read_as", "warning")
-    return {name: result.statistics[name] for name in names if name in result.statistics}
+def undecided(result: CheckResult, sentence: str) -> CheckResult:
+    """Return `unknown` in place of a result, with the statistics that describe the history and not its apparent verdict."""
+    names = ("operations", "ok", "crashed", "failed", "model", "seconds", "read_as")
+    statistics = {name: result.statistics[name] for name in names if name in result.statistics}
+    return CheckResult(result.checker, "unknown", sentence, statistics=statistics)

@@ -117,8 +117,8 @@ class PairedOperations:
     """Whether the history is known to be that of a Rashomon run, in which all final reads are marked."""
     notes: str = ""
     """How nonstandard column names and time units in a table or list were interpreted. Empty if there were none."""
-    warning: str = ""
-    """A warning that checking these operations may prove little, for example because their times were rounded."""
+    has_rounded_times: bool = False
+    """Whether most rows begin and end at the same instant as another row, which hides their order."""
     has_times: bool = True
     """Whether the history has timestamps. If not, each event or row is given its index as its time in seconds."""
     has_invocations: bool = True

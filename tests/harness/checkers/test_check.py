@@ -724,14 +724,14 @@ def test_numbers_that_are_too_large_never_become_infinite(tmp_path: Path) -> Non
     assert json.loads(json_text([math.inf, {"x": -math.inf}])) == ["Infinity", {"x": "-Infinity"}]
 
 
-def test_reads_of_nil_are_reads_of_null_unless_they_are_said_to_be_unknown(tmp_path: Path) -> None:
+def test_reads_of_nil_are_reads_of_null_or_have_an_unknown_result(tmp_path: Path) -> None:
     log = tmp_path / "etcd.log"
     log.write_text("".join(ETCD.format(0, kind, "read", "nil") for kind in ("invoke", "ok") * 2))
     assert rashomon("check", log).exit_code == 0
     completed = rashomon("check", log, "--initial", "0")
-    assert completed.exit_code == 1
-    assert snapshot("nil in 2 reads was interpreted as null:") in wording(completed.stderr)
-    assert "--nil-is-unknown" in completed.stderr
+    assert completed.exit_code == 2
+    assert "--nil-is-unknown" in completed.stdout
+    assert rashomon("check", log, "--initial", "0", "--literal").exit_code == 1
     completed = rashomon("check", log, "--initial", "0", "--nil-is-unknown")
     assert completed.exit_code == 2  # no other operation is left
     assert snapshot("2 reads of nil ignored") in wording(" ".join(completed.stdout.split()))
@@ -751,5 +751,5 @@ def test_reads_that_were_called_with_their_result(tmp_path: Path) -> None:
 
 
 def test_the_suggested_initial_value_can_be_pasted_into_a_shell() -> None:
-    result = check([{"process": 0, "f": "read", "result": "a b", "call": 0, "return": 1}], "register")
+    result = check([{"process": 0, "f": "read", "result": "a b", "call": 0, "return": 1}], "register", literal=True)
     assert """--initial '"a b"'""" in result.findings[0].sentence

@@ -72,7 +72,7 @@ def test_a_history_without_times_is_explained_with_line_numbers(tmp_path: Path, 
     file.write_text("\n0\t:invoke\t:write\t3\n0\t:ok\t:write\t3\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\tnil\n")
     assert rashomon("convert", file, tmp_path / "converted.jsonl", "--to", "jsonl").exit_code == 0
     for history, span in ((file, "line 4 - 5"), (tmp_path / "converted.jsonl", "line 3 - 4")):
-        checked = rashomon("check", history, *options)
+        checked = rashomon("check", history, "--literal", *options)
         assert checked.exit_code == 1
         assert span in checked.stdout
         assert not SECONDS.search(checked.stdout), checked.stdout

@@ -299,8 +299,8 @@ def truncated_after_a_violation(case: Case) -> None:
 
 
 def rounded_times(case: Case) -> None:
-    """Event formats are ordered by position, regardless of their times. Rows are ordered only by time, so they get a
-    warning.
+    """Event formats are ordered by position, regardless of their times. Rows are ordered only by time, so they are
+    never valid.
     """
 
     def rounded(row: Row) -> Row:
@@ -309,8 +309,8 @@ def rounded_times(case: Case) -> None:
     if case.layout.has_events:
         assert case.verdicts(rounded) == ["valid", "violation"]
     else:
-        result = case.check(list(map(rounded, rows_of(case.kind, False))))
-        assert snapshot("most operations have the same times") in wording(result.statistics["warning"])
+        assert case.verdicts(rounded)[0] == "unknown"
+        assert case.verdicts(rounded)[1] != "valid"
 
 
 def epoch_milliseconds(case: Case) -> None:

@@ -13,7 +13,7 @@ from rashomon.harness.workloads import WORKLOADS
 from tests.support.snapshots import message_matches, wording
 from tests.support.typed_transactions import rashomon
 
-STALE = [(0, "invoke", "write", 5), (0, "ok", "write", 5), (1, "invoke", "read", "nil"), (1, "ok", "read", "nil")]
+WRONG_READ = [(0, "invoke", "write", 5), (0, "ok", "write", 5), (1, "invoke", "read", "nil"), (1, "ok", "read", 4)]
 OLD, NEW = "20260301T090000.000Z", "20260302T100000.000+0100"
 
 
@@ -27,10 +27,10 @@ def write_run(directory: Path, events: list[tuple[int, str, str, object]]) -> No
 
 @pytest.fixture
 def store(tmp_path: Path) -> Path:
-    """A store whose older run is valid, and whose latest run has a stale read."""
+    """A store whose older run is valid, and whose latest run has a wrong read."""
     store = tmp_path / "store"
-    write_run(store / "lin-kv" / OLD, STALE[:2])
-    write_run(store / "lin-kv" / NEW, STALE)
+    write_run(store / "lin-kv" / OLD, WRONG_READ[:2])
+    write_run(store / "lin-kv" / NEW, WRONG_READ)
     (store / "lin-kv" / "latest").symlink_to(NEW)
     for name in ("latest", "current"):
         (store / name).symlink_to(f"lin-kv/{NEW}")
@@ -56,8 +56,8 @@ def test_an_older_run_can_be_named(store: Path) -> None:
 
 @pytest.mark.parametrize("later", ["20260101T050000.000-0500", "20260101T020000.000Z", "20260101T020000"])
 def test_the_latest_run_is_found_across_time_zones(tmp_path: Path, later: str) -> None:
-    write_run(tmp_path / "test" / "20260101T100000.000+0900", STALE[:2])
-    write_run(tmp_path / "test" / later, STALE)
+    write_run(tmp_path / "test" / "20260101T100000.000+0900", WRONG_READ[:2])
+    write_run(tmp_path / "test" / later, WRONG_READ)
     assert check(tmp_path).verdict == "violation"
 
 
@@ -103,7 +103,7 @@ ONLY_ADD = [(0, "invoke", "add", 1), (0, "ok", "add", 1)]
         ("g-set", ONLY_ADD, "eventual-set"),
         ("etcd 3.5 set partition", EMPTY_READ, "set"),
         ("cassandra-counter", ONLY_ADD, "counter"),
-        ("set", STALE, "register"),
+        ("set", WRONG_READ, "register"),
         ("reset", EMPTY_READ, "register"),
     ],
 )

@@ -60,7 +60,7 @@ def test_times_may_be_floats_or_dates(tmp_path: Path, model: str, kind: str, clo
     def history(*seconds: float) -> Path | list[dict[str, Any]]:
         return source(tmp_path, kind, timed(STALE_READS[model], list(map((CLOCKS | PYTHON_CLOCKS)[clock], seconds))))
 
-    (finding,) = check(history(0, 1, 1.5, 2), model).findings
+    (finding,) = check(history(0, 1, 1.5, 2), model, literal=True).findings
     calls = sorted(operation["call"] for operation in finding.operations)
     assert calls == pytest.approx([0, 1_500_000_000], abs=1000)  # a float holds a time since 1970 to a microsecond
     with pytest.raises(BadInput, check=message_contains(snapshot("time must not go backward"))):

@@ -231,13 +231,13 @@ def test_ambiguous_input_is_rejected(tmp_path, text, message):
     assert (code, message in wording(output)) == (3, True), output
 
 
-def test_times_that_most_operations_share_are_a_warning(tmp_path):
-    code, _, output = run_check(tmp_path, times(lambda time: "1.76648E+12").replace("call;return", "call_ms;return_ms"))
+def test_times_that_most_operations_share_prove_nothing(tmp_path):
+    code, output, _ = run_check(tmp_path, times(lambda time: "1.76648E+12").replace("call;return", "call_ms;return_ms"))
     assert (
         code,
-        snapshot("warning: most operations have the same times") in wording(output),
+        snapshot("most operations begin and end at the same instant") in wording(output),
         snapshot("format these cells") in wording(output),
-    ) == (0, True, True)
+    ) == (2, True, True)
 
 
 @pytest.mark.parametrize("size", first_is_fast([1 << 16, 50]))

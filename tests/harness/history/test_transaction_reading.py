@@ -481,7 +481,7 @@ def test_converted_transactions_keep_their_keys_and_values(tmp_path: Path, forma
 def test_values_survive_a_conversion_to_csv(tmp_path: Path, text: str) -> None:
     source = write(tmp_path, "jsonl", [{"f": "read", "result": text, "call": 0, "return": 1}])
     assert rashomon("convert", source, tmp_path / "out", "--to", "csv").exit_code == 0
-    assert check(tmp_path / "out").findings[0].operations[0]["result"] == text
+    assert check(tmp_path / "out", literal=True).findings[0].operations[0]["result"] == text
 
 
 def test_a_key_that_csv_cannot_hold_is_rejected(tmp_path: Path) -> None:

@@ -72,7 +72,7 @@ def test_a_table_or_an_edn_file_can_lack_results(tmp_path: Path) -> None:
     assert snapshot("h.csv:3: the result of this read was not recorded") in wording(result.sentence)
     assert check(save(tmp_path, "h.csv", "f,result,call,return", "generate,,0,1", "generate,,2,3")).verdict == "unknown"
     assert check(save(tmp_path, "h.edn", *edn("write 1 ok 1", "read nil ok -"))).verdict == "unknown"
-    assert check(save(tmp_path, "h.edn", *edn("write 1 ok 1", "read nil ok nil"))).verdict == "violation"
+    assert check(save(tmp_path, "h.edn", *edn("write 1 ok 1", "read nil ok nil")), literal=True).verdict == "violation"
 
 
 def test_a_missing_result_does_not_hide_another_violation() -> None:

@@ -64,5 +64,5 @@ def _check(history: TransactionHistory, model: str, limits: Limits, initial: Any
     from rashomon.harness.checkers.isolation.report import check_transactions
 
     result = check_transactions(history, model, limits, initial, is_run)
-    add_reading_notes(result, history.warning, history.notes)
+    add_reading_notes(result, history.notes, history.has_rounded_times)
     return result if history.has_clock_times or not history.line_name else name_positions(result)

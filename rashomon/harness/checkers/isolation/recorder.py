@@ -298,7 +298,7 @@ class TransactionCollector:
             has_clock_times=record.has_times,
             has_processes=record.has_processes,
             notes=record.notes,
-            warning=record.warning,
+            has_rounded_times=record.has_rounded_times,
         )
 
 

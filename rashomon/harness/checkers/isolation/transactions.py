@@ -109,8 +109,8 @@ class TransactionHistory:
     """Whether the history names the process of every committed transaction."""
     notes: str = ""
     """How the reader interpreted the columns and times of a table."""
-    warning: str = ""
-    """A warning from the reader that the history may prove less than it seems to, or an empty string."""
+    has_rounded_times: bool = False
+    """See `PairedOperations.has_rounded_times`."""
     initial: Any = None
     """The initial value of every register. A `READ_NULL` step on a register returned this value."""
 

@@ -1,4 +1,4 @@
-"""Adds information from the history reader to a result: warnings, notes, and line numbers in place of missing times."""
+"""Adds information from the history reader to a result: notes, and line numbers in place of missing times."""
 
 from __future__ import annotations
 
@@ -10,11 +10,14 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.describe import replace_whole_seconds
 from rashomon.harness.history.formats.text import SECOND
 
+ROUNDED_TIMES = "has_rounded_times"
+"""The name of a statistic that is true if the times of the history look rounded."""
 
-def add_reading_notes(result: CheckResult, warning: str, notes: str) -> None:
-    """Add the reader's warning and notes to the statistics of a result."""
-    if warning:
-        result.statistics["warning"] = warning
+
+def add_reading_notes(result: CheckResult, notes: str, has_rounded_times: bool) -> None:
+    """Add what the reader has noticed to the statistics of a result."""
+    if has_rounded_times:
+        result.statistics[ROUNDED_TIMES] = True
     if notes:
         result.statistics["read_as"] = notes
 

@@ -43,6 +43,19 @@ _EMPTY = re.compile(
     re.IGNORECASE,
 )
 """Matches a whole result or error that says that a queue was empty. `Empty reply from server` says something else."""
+_NOT_FOUND = re.compile(
+    r"not.?found|not.?exist|no.?such|missing|absent|key.?error|enoent|empty(?!.?(reply|response))|\b404\b",
+    re.IGNORECASE,
+)
+_ERROR_PREFIX = re.compile(r"^\W*error\W+(?=\w)", re.IGNORECASE)
+_UNAVAILABLE = re.compile(
+    r"leader|primary|master|quorum|connect|network|socket|retry|again|overload|throttl|conflict|down|deadline|\b5\d\d\b",
+    re.IGNORECASE,
+)
+_SUCCESS = re.compile(
+    r"\W*(ok|succe\w+|done|true|yes|ack\w*|(en)?queued|stored|written|created|updated|deleted|accepted|committed)\b.*",
+    re.IGNORECASE,
+)
 _MAX_NOTES_LENGTH = 200
 
 
@@ -114,12 +127,44 @@ def interpret_empty_queues(record: PairedOperations) -> None:
         record.failed = interpreted.failed
 
 
-def with_null_results(record: PairedOperations, failures: Collection[HistoryOperation]) -> PairedOperations:
-    """Return a history in which some failed operations have instead returned null."""
-    successes = [structs.replace(failure, type="ok", value=None, error=None, has_result=True) for failure in failures]
-    operations = sorted([*record.operations, *successes], key=lambda operation: operation.began)
-    converted = set(failures)
+def with_null_results(record: PairedOperations, reads: Collection[HistoryOperation]) -> PairedOperations:
+    """Return a history in which some operations have instead returned null. One without a completion returns last."""
+    converted, everything = set(reads), [*record.operations, *record.failed]
+    last_position = max(operation.ended or operation.began for operation in everything)
+    last_time = max(operation.return_ns or operation.call_ns for operation in everything)
+    successes = [
+        structs.replace(read, type="ok", value=None, result=None, error=None, has_result=True)
+        for read in everything
+        if read in converted
+    ]
+    for position, read in enumerate((read for read in successes if read.ended is None), last_position + 1):
+        read.ended = position
+        read.return_ns = last_time
+    others = (other for other in record.operations if other not in converted)
+    operations = sorted([*others, *successes], key=lambda operation: operation.began)
     return replace(record, operations=operations, failed=[other for other in record.failed if other not in converted])
+
+
+def says_not_found(error: str | None) -> bool:
+    """Return whether an error has the usual words for a missing key or an empty container."""
+    return _NOT_FOUND.search(error or "") is not None
+
+
+def says_unavailable(error: str) -> bool:
+    """Return whether an error has the usual words for a request that could not be served."""
+    return is_error_result(_ERROR_PREFIX.sub("", error)) or _UNAVAILABLE.search(error) is not None
+
+
+def may_stand_for_null(result: Any) -> bool:
+    """Return whether the result of a read is a word or an error code, rather than a number or an ID."""
+    if type(result) is int:
+        return result < 0 or result == 404
+    return type(result) is str and (" " in result or not any(map(str.isdigit, result)))
+
+
+def may_be_refusal(result: Any) -> bool:
+    """Return whether the result of a change is a word or an error code, rather than an acknowledgment, an ID or a size."""
+    return may_stand_for_null(result) and not _SUCCESS.fullmatch(str(result))
 
 
 def _interpret_delete_counts(record: PairedOperations) -> None:

@@ -11,6 +11,7 @@ outcome is unknown.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Literal, NamedTuple
@@ -20,6 +21,7 @@ from rashomon.harness.history.formats.never import is_never
 from rashomon.harness.history.formats.results import (
     TAKES_NO_VALUE,
     says_empty,
+    says_not_found,
 )
 from rashomon.harness.history.formats.steps import StepParser
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, SECOND, BadLine, in_seconds
@@ -31,6 +33,7 @@ from rashomon.harness.history.formats.times import (
     plain_time,
     unit_divisor,
 )
+from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import (
     FINAL,
     TXN,
@@ -102,12 +105,6 @@ _ROLLED_BACK = frozenset(("abort", "aborted", "rollback", "rolled back", "rolled
 effect.
 """
 _NO_ERROR = frozenset(("", "ok", "success", "false", "no", "0", *NULL_WORDS))
-
-
-_SHARED_TIMES = (
-    "most operations have the same times as others, so they count as concurrent: if a spreadsheet has rounded the times, "
-    "format these cells as numbers with all digits, and save the table again"
-)
 
 
 class Columns(NamedTuple):
@@ -324,7 +321,7 @@ class Rows:
         return plain
 
     def finish(self, record: PairedOperations) -> PairedOperations:
-        """Finalize the operations after all rows have been read: normalize their times, and add notes and warnings.
+        """Finalize the operations after all rows have been read: normalize their times, and add notes.
 
         Clock readings are shifted so that the history starts at 0. Numbers without a unit that are too large for
         seconds are interpreted as milliseconds since 1970 if that is plausible, and otherwise as nanoseconds.
@@ -349,10 +346,12 @@ class Rows:
                 if operation.return_ns is not None:
                     operation.return_ns = (operation.return_ns - start) // divisor
         record.notes = notes
-        if len(operations) > 2 and 2 * len(calls) <= len(operations):
-            intervals = {(operation.call_ns, operation.return_ns) for operation in operations}
-            if 2 * len(intervals) <= len(operations):
-                record.warning = _SHARED_TIMES
+        if len(calls) < len(operations):
+            instants = Counter(
+                operation.call_ns for operation in operations if operation.call_ns == operation.return_ns
+            )
+            completed = sum(operation.return_ns is not None for operation in operations)
+            record.has_rounded_times = 2 * sum(count for count in instants.values() if count > 1) > completed
         return record
 
     def steps_in_cell(self, cell: Any, outcome: str, line: int) -> Any:
@@ -470,7 +469,7 @@ def make_operation(
         raise BadLine(line, f"the time {in_seconds(max(call, returned or 0))} is too large")
     if type != "ok":
         result = None
-    if type == "info" and says_empty(f, error) and returned is not None:
+    if type == "info" and returned is not None and (says_empty(f, error) or (f in READS and says_not_found(error))):
         type = "fail"
     if type == "info":
         returned = None

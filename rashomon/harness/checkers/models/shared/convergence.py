@@ -32,6 +32,8 @@ QUIET_SECONDS = 5
 """The pause after the last update that identifies unmarked final reads. Maelstrom pauses for twice as long."""
 HAS_FINAL_PHASE = "has_final_phase"
 """The name of a statistic that is true if every key has final reads for which the nodes had time to converge."""
+PRESUMES_FINAL_READS = "presumes_final_reads"
+"""The name of a statistic that is true if a violation holds only if reads without a mark are final."""
 
 
 def node_of(operation: HistoryOperation) -> str:
@@ -200,7 +202,7 @@ class EventualModel(RuleModel):
         if findings := [*final_findings[:MAX_FINDINGS], *other_findings[:MAX_FINDINGS]]:
             if not keys[0].final.are_marked and final_findings:
                 statistics[NEEDS_WHOLE_HISTORY] = not any(assessment.has_impossible_read for assessment in assessments)
-                statistics["warning"] = "the history does not mark its final reads, so each node's last read was used"
+                statistics[PRESUMES_FINAL_READS] = statistics[NEEDS_WHOLE_HISTORY] and not other_findings
             return CheckResult(self.name, "violation", self.summarize(counts, True), findings, statistics)
         if doubts:
             return CheckResult(self.name, "unknown", doubts[0], statistics=statistics)
