@@ -160,6 +160,10 @@ def _words_of_start(script: str) -> list[str]:
         words = shlex.split(re.split(r"&&|; ", lines[-1])[-1], comments=True)
     except ValueError:
         return []
+    if words[:1] in (["runuser"], ["sudo"]) and words[1:2] == ["-u"]:
+        words = words[4:] if words[3:4] == ["--"] else words[3:]
+    elif words[:1] == ["su"] and "-c" in words[:-1]:
+        return _words_of_start(words[words.index("-c") + 1])
     while words and (words[0] in _PREFIXES or _ASSIGNMENT.match(words[0])):
         words.pop(0)
     return words

@@ -5,6 +5,7 @@ The runs that share an expectation form a `Tally`: a case of a campaign, or a sy
   - `violation` if any run had one;
   - otherwise `unknown` if a run could not be checked, unless the reason is in `SET_ASIDE`;
   - otherwise `unknown` if no run was valid, or none of the runs with some workload, option value or other setting;
+  - otherwise `unknown` if a search could not test a kind of fault that the user has not left out;
   - otherwise `valid`.
 
 `conclude` compares the tallies with their expectations, and returns the exit code.
@@ -26,7 +27,7 @@ from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import EXIT_RUN_FAILED, most_severe_exit_code
 from rashomon.harness.run_result import RunResult, describe_disqualification
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.text import counted
+from rashomon.harness.text import counted, join_names
 
 SetAside = Literal[
     "operations", "faults", "limits", "failed", "earlier", "not reproduced", "time", "load", "postponed", "missing"
@@ -110,6 +111,8 @@ class Tally:
     set_aside: Counter[SetAside] = field(default_factory=Counter)
     anomalies: list[str] = field(default_factory=list)
     is_disqualified: bool = False
+    reason_by_untested_kind: dict[str, str] = field(default_factory=dict)
+    """The kinds of fault that a search has failed to test, each with the cause and its fix."""
     _first_by_verdict: dict[str, ExecutedRun] = field(default_factory=dict)
     _proved: set[str] = field(default_factory=set)
     _unproved: dict[str, tuple[int, ExecutedRun]] = field(default_factory=dict)
@@ -176,7 +179,17 @@ class Tally:
             return f"{share} could not be checked; {unknown.label}: {first_line(unknown.reason)}"
         if self._unproved:
             return self._describe_unproved(_ALL_RUNS)
-        return None if self.runs else "no run was completed"
+        if not self.runs:
+            return "no run was completed"
+        return self._describe_untested() if self.reason_by_untested_kind else None
+
+    def _describe_untested(self) -> str:
+        reason = next(iter(self.reason_by_untested_kind.values()))
+        kinds = [kind for kind, other in self.reason_by_untested_kind.items() if other == reason]
+        return (
+            f"the search could not test {join_names(kinds)}. {reason} To leave such faults out instead, list the others "
+            "in a campaign, as in `faults: [partition, pause]`, and explore that."
+        )
 
     def _describe_unproved(self, setting: str) -> str:
         count, last = self._unproved[setting]

@@ -32,6 +32,9 @@ def test_the_version_comes_from_the_command_or_the_program(tmp_path, line, versi
     ("script", "command"),
     [
         ("A=1 exec server --port 1", "server --version"),
+        ("runuser -u db -- server -l log start", "server --version"),
+        ("sudo -u db server", "server --version"),
+        ("su db -c 'server --port 1'", "server --version"),
         ("silent", ""),
         ("./server", ""),
         ("python3 server.py", ""),

@@ -29,7 +29,7 @@ from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.history.circumstances import FaultCircumstances
 from rashomon.harness.report.cell_evidence import describe_evidence, describe_never_met, misses_dequeue, why_thin
 from rashomon.harness.report.explanation.path_cause import FAILED_START
-from rashomon.harness.report.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, in_order
+from rashomon.harness.report.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, RESTART, in_order
 from rashomon.harness.report.held_rules import ALL_DELIVERED, LEADER_HIT, RULE_BY_NAME, RULES, LeaderHits
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.text import counted, join_names
@@ -38,6 +38,10 @@ CellState = Literal["violated", "missing", "silent", "measured", "held", "unknow
 _MISSING = "missing"
 _PARTICIPLE_BY_GUARANTEE = {DELIVERED_ONCE: "repeated", ORDER_KEPT: "reordered"}
 _NO_SUCH_FAULT = "No run has had such a fault. Add one to `faults`, or let a search run longer."
+_NO_CLEAN_STOP = (
+    "No run has stopped a replica cleanly; a restart after a kill counts as a crash. Add `restart` to `faults`, or let a "
+    "search run longer."
+)
 _EARLIER_RULES = "recorded by version 0.4.0, whose rules were weaker"
 _ONLY_WITH_OTHERS = "A violation has occurred only next to other clusters so far. Search again with --jobs 1 --seed N."
 _NEVER_RESTARTED = "The replicas did not return after all had been down, so their data was not checked."
@@ -289,7 +293,7 @@ class TableBuilder:
     def _why_no_test(self, kind: str) -> str:
         if kind in self._injected_kinds:
             return "No run with such a fault has checked this guarantee. Add a case, or let a search run longer."
-        return self.reason_by_excluded_kind.get(kind, _NO_SUCH_FAULT)
+        return self.reason_by_excluded_kind.get(kind, _NO_CLEAN_STOP if kind == RESTART else _NO_SUCH_FAULT)
 
     def _cell_of_test(self, test: GuaranteeTest | MissedTest, run: str) -> Cell:
         kind = test.faults

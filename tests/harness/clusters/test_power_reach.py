@@ -111,6 +111,16 @@ def test_a_power_loss_does_not_reach_data_in_an_untracked_file(tmp_path: Path, w
     assert all("/data" in file for file in reach.files)
 
 
+@pytest.mark.parametrize(("descriptor", "outcome"), [(2, "reached"), (9, "untracked")])
+def test_redirected_output_is_no_data_even_if_no_value_can_be_recognized(
+    tmp_path: Path, descriptor: int, outcome: str
+) -> None:
+    redirect = f"os.dup2(os.open(elsewhere + '/log', os.O_WRONLY | os.O_CREAT | os.O_APPEND), {descriptor})"
+    write = f"append('journal', secret, sync=True); {redirect}; os.write({descriptor}, b'ERROR: could not commit\\n')"
+    reach = lose_power(tmp_path, write).power_reach
+    assert reach is not None and reach.outcome == outcome
+
+
 def test_logs_and_metadata_are_no_data(tmp_path: Path) -> None:
     reach = lose_power(tmp_path, "distractions()").power_reach
     assert reach is not None

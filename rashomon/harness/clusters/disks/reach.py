@@ -67,6 +67,8 @@ def _untracked_files(files: Sequence[SurveyedFile], stored: Collection[str]) -> 
 
 def _has_no_data(file: SurveyedFile, stored: Collection[str]) -> bool:
     """A file that looks like a log may still be the only copy of the data, unless the values were found in the data files."""
+    if file.is_output and file.kind == "messages" and not (file.held or file.is_synced or file.has_unseen_changes):
+        return True  # such as the file of `pg_ctl -l`
     are_values_tracked = len(stored) >= _MIN_WRITES  # metadata may quote a few
     if file.kind == "messages" and are_values_tracked:
         return sum(tracer in stored for tracer in file.held) >= _MIN_QUOTED_SHARE * len(file.held)

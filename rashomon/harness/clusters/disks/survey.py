@@ -70,6 +70,8 @@ class SurveyedFile(NamedTuple):
     discarded: Sequence[str] = ()
     """The tracers that the power loss removed."""
     has_unsynced_rename: bool = False
+    is_output: bool = False
+    """Whether the file was written only as a program's standard output or standard error."""
 
 
 class ReplicaSurvey(NamedTuple):
@@ -148,6 +150,7 @@ class FileSurvey:
                 held=sorted(found),
                 discarded=sorted(found - found_after.get(name, found)),
                 has_unsynced_rename=use.has_unsynced_rename,
+                is_output=0 < use.output_writes == use.writes,
             )
             if found or name not in unchanged:
                 files.append(file)

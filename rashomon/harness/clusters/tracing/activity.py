@@ -29,6 +29,8 @@ class FileUse:
     """How a replica used a file since its latest start. Calls from before the workload do not count."""
 
     writes: int = 0
+    output_writes: int = 0
+    """The number of those writes that went to a program's standard output or standard error."""
     syncs: int = 0
     is_synchronous: bool = False
     has_unseen_changes: bool = False
@@ -106,6 +108,7 @@ class FileActivity:
         if call.started_at < self._since or (use := self._use(call.text)) is None:
             return
         use.writes += 1
+        use.output_writes += parse_descriptor(call.text).number in (1, 2)
         has_room = len(use.sample) < _MAX_SAMPLE_BYTES and self._sampled_bytes < _MAX_SAMPLED_BYTES
         if has_room and self._tracked_name(parse_descriptor(call.text).path) is None:
             data = (call.written_data() or b"")[:_MAX_SAMPLE_BYTES]

@@ -4,18 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import PurePath
+from typing import Any
 
-from rashomon.harness.explore.real.failed_restart import failing_kinds
+from rashomon.harness.explore.real.failed_restart import why_no_restart
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.report.consistency import ConsistencyTable, TableBuilder
-from rashomon.harness.report.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, planned_kinds
+from rashomon.harness.report.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, kind_of_fault, planned_kinds
+
+_DEFAULT_STOPS: list[tuple[str, dict[str, Any]]] = [("kill", {}), ("kill", {"power": True}), ("restart", {})]
+
+
+def failing_kinds(subject: Subject) -> dict[str, str]:
+    """Return the kinds of fault that the campaign allows and `failed_restart` prevents, each with the reason."""
+    faults = _DEFAULT_STOPS
+    if "faults" in subject.entry:
+        names = (choice.fault for case in subject.cases for stream in case.nemesis.streams for choice in stream.choices)
+        faults = [(name, options) for name in dict.fromkeys(names) for options in subject.declared_options(name)]
+    return {
+        kind_of_fault(name, bool(options.get("power"))): f"{reason}."
+        for name, options in faults
+        if (reason := why_no_restart(subject.system, name, {"target": "all", **options}))
+    }
 
 
 def columns_of(plan: Plan) -> list[str]:
     planned = (kind for pattern in plan.pattern_names for kind in plan.kinds_of(pattern))
-    return in_order([*USUAL_KINDS, *planned, *failing_kinds(plan.subject.system)])
+    return in_order([*USUAL_KINDS, *planned, *failing_kinds(plan.subject)])
 
 
 def excluded_kinds(plan: Plan) -> dict[str, str]:
@@ -25,9 +42,7 @@ def excluded_kinds(plan: Plan) -> dict[str, str]:
     reasons = dict.fromkeys(USUAL_KINDS, "The search may not use such a fault. Add one to the campaign's `faults`.")
     for pattern, reason in plan.reason_by_skipped_pattern.items():
         reasons |= dict.fromkeys(plan.kinds_of(pattern), f"The search has skipped such faults: {reason}.")
-    return {kind: reason for kind, reason in reasons.items() if kind not in planned} | failing_kinds(
-        plan.subject.system
-    )
+    return {kind: reason for kind, reason in reasons.items() if kind not in planned} | failing_kinds(plan.subject)
 
 
 def table_of_search(state: SearchState, subject: int, system: str) -> ConsistencyTable | None:

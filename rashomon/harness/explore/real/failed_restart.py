@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.report.fault_kinds import CRASH, POWER_LOSS, RESTART
+from rashomon.harness.report.fault_kinds import RESTART
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.system import System
 
@@ -20,10 +20,3 @@ def why_no_restart(system: System, fault: str, options: Mapping[str, Any]) -> st
         return None
     stops_all = options.get("target") == "all" and not options.get("rolling")
     return failure.sentence if failure.follows("restart" if traits.category == RESTART else "kill", stops_all) else None
-
-
-def failing_kinds(system: System) -> dict[str, str]:
-    """Return the columns of the consistency report that `failed_restart` leaves open, each with the reason."""
-    fault_by_kind = {CRASH: "kill", POWER_LOSS: "kill", RESTART: "restart"}
-    reasons = {kind: why_no_restart(system, fault, {"target": "all"}) for kind, fault in fault_by_kind.items()}
-    return {kind: f"{reason}." for kind, reason in reasons.items() if reason}

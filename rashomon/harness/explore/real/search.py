@@ -8,8 +8,7 @@ from rashomon.faults.targets import LEADER
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.explore.real.candidates import with_fewer_clients
 from rashomon.harness.explore.real.choice import RunChoice
-from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds
-from rashomon.harness.explore.real.failed_restart import failing_kinds
+from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds, failing_kinds
 from rashomon.harness.explore.real.findings import add_findings
 from rashomon.harness.explore.real.pattern_search import tried_patterns
 from rashomon.harness.explore.real.plan import Plan
@@ -32,7 +31,7 @@ class Search(Scheduler):
         ]
         state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
         state.fault_kinds = {number: columns_of(plan) for number, plan in enumerate(plans)}
-        state.unknown_kinds = {number: list(failing_kinds(plan.subject.system)) for number, plan in enumerate(plans)}
+        state.unknown_kinds = {number: list(failing_kinds(plan.subject)) for number, plan in enumerate(plans)}
         state.excluded_kinds = {number: excluded_kinds(plan) for number, plan in enumerate(plans)}
         super().__init__(plans, state, regressions)
 

@@ -22,6 +22,8 @@ from rashomon.harness.history.flow_trials import PairProgress
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.outcome import ExecutedRun, SetAside, Tally
+from rashomon.harness.report.fault_kinds import NO_FAULT
+from rashomon.harness.report.held_rules import DECIDED, TRACKED_FILES
 from rashomon.harness.run_result import Damage, RunGuarantees
 from rashomon.harness.text import counted
 from rashomon.harness.workloads.value_kinds import ValueKind
@@ -467,11 +469,26 @@ class SearchState(BaseModel):
         runs = (run.as_executed(number) for number, run in numbered if run.subject == subject)
         found = (name for finding in findings for name in finding.anomalies)
         tally = Tally.of(name, expectation, runs, dict.fromkeys(found))
+        tally.reason_by_untested_kind = self._untested_kinds(subject)
         for earlier in self.earlier_findings:
             if earlier.is_pending and (finding := earlier.finding).subject == subject:
                 label = f"earlier finding {earlier.number + 1}"
                 tally.count(ExecutedRun(label, "violation", finding.sentence, finding.anomalies))
         return tally
+
+    def _untested_kinds(self, subject: int) -> dict[str, str]:
+        """Return why each kind of fault is untested, if the replicas do not restart after it, or no run could decide it."""
+        tests = [
+            test for run in self.runs if run.subject == subject and run.guarantees for test in run.guarantees.tests
+        ]
+        decided = {test.faults for test in tests if test.outcome != "unknown"}
+        reasons = {kind: self.excluded_kinds[subject][kind] for kind in self.unknown_kinds.get(subject, ())}
+        for rule in (TRACKED_FILES, DECIDED):
+            for test in (
+                test for test in tests if test.reason == rule.name and test.faults not in {*decided, NO_FAULT}
+            ):
+                reasons.setdefault(test.faults, rule.explain(test.detail))
+        return reasons
 
     def set_aside_earlier_doubts(self) -> None:
         """Keep a run that could not be checked, perhaps because the machine was busy, from deciding all later invocations."""
