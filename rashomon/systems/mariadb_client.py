@@ -29,6 +29,48 @@ class Deadlock(Exception):
     """MariaDB has rolled back the whole transaction."""
 
 
+class CommitUnknown(Exception):
+    """Galera has reported a rollback for a transaction that the other nodes may have committed."""
+
+
+class GaleraView:
+    """The membership of the Galera cluster, as a connection last saw it. Other servers need no such check."""
+
+    def __init__(self, connection: Any) -> None:
+        self.connection = connection
+        is_galera = self.value_of("VARIABLES", "wsrep_on") == "ON"
+        self.number = self.value_of("STATUS", "wsrep_cluster_conf_id") if is_galera else None
+
+    def confirm_rollback(self) -> None:
+        """Raise `CommitUnknown` unless the deadlock that COMMIT has reported was an ordinary conflict.
+
+        A node that loses its cluster during a commit can report a deadlock too. After a causal read, the node has applied
+        every change of the membership, so an unchanged number rules that out.
+        """
+        if self.number is None:
+            return
+        earlier = self.number
+        try:
+            setting = self.value_of("VARIABLES", "wsrep_sync_wait")
+            with self.connection.cursor() as cursor:
+                cursor.execute("SET SESSION wsrep_sync_wait = 1")
+                try:
+                    cursor.execute("START TRANSACTION")  # waits like a read
+                finally:
+                    cursor.execute("ROLLBACK")
+                    cursor.execute(f"SET SESSION wsrep_sync_wait = {setting}")
+            self.number = self.value_of("STATUS", "wsrep_cluster_conf_id")
+        except pymysql.Error as error:
+            raise CommitUnknown(f"a deadlock at COMMIT, after which the node is out of touch: {error}") from error
+        if self.number != earlier:
+            raise CommitUnknown("a deadlock at COMMIT, while the membership of the cluster changed")
+
+    def value_of(self, kind: str, name: str) -> Any:
+        with self.connection.cursor() as cursor:
+            cursor.execute(f"SHOW {kind} LIKE '{name}'")
+            return dict(cursor.fetchall()).get(name)
+
+
 class MariaDB:
     not_done = Deadlock
     options: dict[str, Any]
@@ -37,6 +79,7 @@ class MariaDB:
     def connect(self, host: str, timeout: float) -> None:
         self.connection = self.open(host, timeout)
         self.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {self.options['isolation']}")
+        self.view = GaleraView(self.connection)
 
     def open(self, host: str, timeout: float) -> Any:
         limits: dict[str, Any] = {"connect_timeout": timeout, "read_timeout": timeout, "write_timeout": timeout}
@@ -73,8 +116,10 @@ class MariaDB:
 
     def transaction(self, steps: Iterable[list[Any]]) -> list[list[Any]]:
         self.execute("START TRANSACTION")
+        is_committing = False
         try:
             done = [[f, key, self.step(f, key, value)] for f, key, value in steps]
+            is_committing = True
             self.execute("COMMIT")
             return done
         except BaseException as error:
@@ -82,6 +127,8 @@ class MariaDB:
             with suppress(pymysql.Error):  # the connection may be broken
                 self.execute("ROLLBACK")
             if isinstance(error, pymysql.OperationalError) and error.args[0] == ER.LOCK_DEADLOCK:
+                if is_committing:
+                    self.view.confirm_rollback()
                 raise Deadlock(str(error)) from error
             raise
 

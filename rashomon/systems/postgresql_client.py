@@ -23,6 +23,10 @@ LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 
 
+class CommitUnknown(Exception):
+    """The server has reported a rollback for a transaction that may have committed."""
+
+
 class ResponseTimeouts:
     """Limits the wait for responses. Set `closed` to end its thread."""
 
@@ -82,11 +86,11 @@ class PostgreSQL(ResponseTimeouts):
             return step(self.nearest, self.table, "r", key, None)
 
     def write(self, key: str, value: Any) -> None:
-        with self.limit(self.primary):
+        with self.limit(self.primary), committing():
             step(self.primary, self.table, "w", key, value)
 
     def delete(self, key: str) -> None:
-        with self.limit(self.primary):
+        with self.limit(self.primary), committing():
             has_deleted = step(self.primary, self.table, "delete", key, None)
         if not has_deleted:  # nothing was replicated, so a former primary could have said the same
             self.execute(self.primary, [["w", key, None], ["delete", key, None]])
@@ -102,7 +106,7 @@ class PostgreSQL(ResponseTimeouts):
                 f"INSERT INTO {self.table} VALUES (%s, %s) ON CONFLICT DO NOTHING",
                 (key, json.dumps(new)),
             )
-        with self.limit(self.primary):
+        with self.limit(self.primary), committing():
             return self.primary.execute(statement, values).rowcount == 1
 
     def level(self, server: psycopg.Connection) -> str:
@@ -119,7 +123,8 @@ class PostgreSQL(ResponseTimeouts):
         server = self.nearest if only_reads else self.primary
         if len(steps) > 1 and (not only_reads or self.level(server) == "read committed"):
             return self.execute(server, steps)
-        with self.limit(server):  # a single statement is atomic and cheaper, so the servers can run more transactions
+        # A single statement is atomic and cheaper, so the servers can run more transactions.
+        with self.limit(server), committing():
             if len(steps) == 1:
                 return [[f, key, step(server, self.table, f, key, value)] for f, key, value in steps]
             keys = [key for _, key, _ in steps]
@@ -133,7 +138,8 @@ class PostgreSQL(ResponseTimeouts):
             server.execute(f"BEGIN ISOLATION LEVEL {self.level(server)}")
             try:
                 done = [[f, key, step(server, self.table, f, key, value)] for f, key, value in steps]
-                server.execute("COMMIT")
+                with committing():
+                    server.execute("COMMIT")
                 return done
             except BaseException:
                 with suppress(psycopg.Error):  # the connection may be broken
@@ -162,6 +168,20 @@ class PostgreSQL(ResponseTimeouts):
             self.closed.set()
         self.primary.close()
         self.nearest.close()
+
+
+@contextmanager
+def committing() -> Iterator[None]:
+    """Raise `CommitUnknown` if the commit in the block fails because the transaction has "expired".
+
+    YugabyteDB says that of every transaction that it no longer knows, even if the transaction has committed.
+    """
+    try:
+        yield
+    except errors.SerializationFailure as error:
+        if "expired" in str(error).lower():
+            raise CommitUnknown(" ".join(str(error).split())) from error
+        raise
 
 
 def step(server: psycopg.Connection, table: str, f: str, key: str, value: Any) -> Any:

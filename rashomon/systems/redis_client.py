@@ -10,7 +10,7 @@ import json
 from contextlib import suppress
 from typing import Any
 
-from redis import ReadOnlyError, RedisCluster, RedisError
+from redis import VERSION, ReadOnlyError, RedisCluster, RedisError
 from redis import Redis as Connection
 from redis.backoff import NoBackoff
 from redis.retry import Retry
@@ -46,6 +46,8 @@ class Redis:
             sentinel = Sentinel(sentinels_for(host), sentinel_kwargs=options | SENTINEL_LOGIN, **options, **LOGIN)
             self.primary = sentinel.master_for(MASTER_NAME or monitored_name(sentinel))
         elif self.options.get("cluster"):
+            if VERSION < (6,):  # its RedisCluster ignores `retry`
+                raise ImportError("redis-py before version 6 repeats writes to a cluster: run `pip install 'redis>=6'`")
             if self.here.cluster("info")["cluster_state"] != "ok":
                 raise ConnectionError(f"{host} reports that the cluster is down")
             self.primary = RedisCluster(host, port, **options, **LOGIN)

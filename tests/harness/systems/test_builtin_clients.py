@@ -172,7 +172,13 @@ def test_clients_of_mongodb_find_the_primary_while_another_replica_is_down(
 
 def redis(load: Any, connection: Any = None, sentinel: Any = None) -> Any:
     library = {
-        "redis": {"Redis": connection, "RedisCluster": None, "ReadOnlyError": KeyError, "RedisError": TimeoutError},
+        "redis": {
+            "VERSION": (6, 0, 0),
+            "Redis": connection,
+            "RedisCluster": None,
+            "ReadOnlyError": KeyError,
+            "RedisError": TimeoutError,
+        },
         "redis.backoff": {"NoBackoff": object},
         "redis.retry": {"Retry": lambda *_: None},
         "redis.sentinel": {"MasterNotFoundError": KeyError, "Sentinel": sentinel},
@@ -257,17 +263,29 @@ def test_redis_learns_the_name_of_the_primary_from_a_sentinel_that_responds(load
     assert client.primary == ["carts", ("s2", 5002), "watch", "data"]
 
 
+def test_a_driver_that_repeats_writes_to_a_redis_cluster_is_rejected(load: Any) -> None:
+    module = redis(load, lambda *_, **__: None, None)
+    module.VERSION = (5, 2, 1)
+    client = module.Redis()
+    client.options = {"sentinel": False}
+    client.connect("n1", 1.0)
+    client.options["cluster"] = True
+    with pytest.raises(ImportError, match="redis>=6"):
+        client.connect("n1", 1.0)
+
+
 def mysql_with_replicas(load: Any, writable: str, log: list[str], row_count: int = 1) -> Any:
     """Return a client whose servers log each statement on the table. Only `writable` is not read-only."""
 
     def connect(host: str, **_: Any) -> Any:
-        def execute(statement: str, values: Any) -> int:
+        def execute(statement: str, values: Any = ()) -> int:
             if "main.kv" in statement:
                 log.append(f"{host} {statement.split()[0]}")
+            cursor.fetchall = lambda: [] if statement.startswith("SHOW") else [("1",)]
             cursor.fetchone = lambda: (host == writable,) if "read_only" in statement else ("1",)
             return row_count
 
-        cursor = SimpleNamespace(execute=execute, fetchall=lambda: [("1",)])
+        cursor = SimpleNamespace(execute=execute)
         return SimpleNamespace(cursor=lambda: nullcontext(cursor), close=lambda: None)
 
     library = {
