@@ -1,4 +1,4 @@
-"""Restarts the replicas of an idle cluster of start lines, and finds out what an operator has to do if they do not return.
+"""Restarts the replicas of a cluster of start lines, and finds out what an operator has to do if they do not return.
 
 The client is the one that runs will use. A cluster has returned when it serves as much as before the stop. Whether it has
 kept its data is left to the runs.
@@ -6,8 +6,10 @@ kept its data is left to the runs.
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from itertools import count, islice, pairwise
@@ -17,11 +19,11 @@ from rashomon.examples.progress import Progress
 from rashomon.examples.restart_advice import RestartFix, possible_fixes
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
-from rashomon.faults.restarts import MAX_STOP_SECONDS
+from rashomon.faults.restarts import MAX_STOP_SECONDS, Shutdown
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.start_lines.host import LineProcesses
 from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.systems.client import RequestId
+from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.death import first_error_of, last_line
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.start_lines.lines import FailedRestart, constant_words, replica_lines
@@ -157,6 +159,7 @@ class _TrialCluster:
         self.progress = Progress()
         self._system = system
         self._uses_transactions = system.description.sql is not None
+        self._write = "write" if self._uses_transactions or "write" in (system.methods or ["write"]) else "enqueue"
         self._report = report
         self._numbers = count(_FIRST_VALUE)
         self._errors: dict[str, str] = {}
@@ -218,9 +221,7 @@ class _TrialCluster:
         cluster = self.cluster
         self.progress.begin(f"restarting {', '.join(replicas)} after a {'kill' if fault == 'kill' else 'clean stop'}")
         if fault == "restart":
-            for shutdown in filter(
-                None, in_parallel(lambda name: cluster.stop(name, "SIGTERM", MAX_STOP_SECONDS), replicas)
-            ):
+            for shutdown in filter(None, in_parallel(self._stop_with_client, replicas)):
                 self._report.stop_seconds = max(self._report.stop_seconds, shutdown.shutdown_seconds)
                 self._report.has_killed |= shutdown.was_killed
         in_parallel(cluster.kill, replicas)
@@ -234,6 +235,24 @@ class _TrialCluster:
             ) from None
         self._await(required, replicas, log_sizes)
         return time.monotonic() - began
+
+    def _stop_with_client(self, replica: str) -> Shutdown | None:
+        """Stop a replica while a client keeps reading on one connection, as in a run. A server may wait for its clients."""
+        has_stopped = threading.Event()
+        read = Operation(f="read", key="k0.0", value=None)
+
+        def keep_reading() -> None:
+            while not has_stopped.wait(_PAUSE_SECONDS):
+                self._send_on(connections, replica, read)
+
+        with closing(self.cluster.connect(_TIMEOUT_SECONDS)) as connections, ThreadPoolExecutor() as pool:
+            if replica in self._with_clients and self._write == "write":
+                self._send_on(connections, replica, read)
+                pool.submit(keep_reading)
+            try:
+                return self.cluster.stop(replica, self.cluster.stop_settings(replica)[0] or "SIGTERM", MAX_STOP_SECONDS)
+            finally:
+                has_stopped.set()
 
     def _await(self, required: _Service, started: Sequence[str], log_sizes: dict[str, int]) -> None:
         cluster = self.cluster
@@ -262,7 +281,7 @@ class _TrialCluster:
     def _probe(self) -> _Service:
         """Send a write to each replica with clients, and let each read one that has succeeded. A queue gets no reads."""
         replicas = self._with_clients
-        f = "write" if self._uses_transactions or "write" in (self._system.methods or ["write"]) else "enqueue"
+        f = self._write
         writes = [
             Operation(f=f, key=f"k{value % 100_000}.0", value=value) for value in islice(self._numbers, len(replicas))
         ]
@@ -284,9 +303,12 @@ class _TrialCluster:
         return _Service(responding, bool(written), readers, current if f == "write" else readers)
 
     def _send(self, replica: str, operation: Operation) -> Outcome:
+        with closing(self.cluster.connect(_TIMEOUT_SECONDS)) as connections:
+            return self._send_on(connections, replica, operation)
+
+    def _send_on(self, connections: Connections, replica: str, operation: Operation) -> Outcome:
         if self._uses_transactions:
             step = [operation["f"][0], operation["key"], operation["value"]]
             operation = Operation(f=TRANSACTION, key="", value=[step])
-        with closing(self.cluster.connect(_TIMEOUT_SECONDS)) as connections:
-            outcome = connections.send(replica, operation, RequestId("restart trial", next(self._numbers)))
+        outcome = connections.send(replica, operation, RequestId("restart trial", next(self._numbers)))
         return Outcome.ok(outcome.result[0][2]) if self._uses_transactions and outcome.type == "ok" else outcome

@@ -76,7 +76,7 @@ class RestartOptions(TargetOptions):
     signal: Literal["TERM", "INT", "QUIT", "HUP", "USR1", "USR2"] | None = Field(
         default=None,
         description="the signal that makes the system shut down cleanly; the default is a Compose service's "
-        "`stop_signal`, or `TERM`",
+        "`stop_signal`, `INT` for a local PostgreSQL, and otherwise `TERM`",
     )
     stop_seconds: float | None = Field(
         default=None,

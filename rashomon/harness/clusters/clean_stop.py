@@ -16,7 +16,13 @@ from contextlib import suppress
 
 from rashomon.faults import timing
 from rashomon.harness.clusters.executables.listening_ports import read_listeners, read_unix_listeners
-from rashomon.harness.clusters.replica_processes import descendants, holders_of_sockets, is_program, programs_of
+from rashomon.harness.clusters.replica_processes import (
+    descendants,
+    holders_of_sockets,
+    is_program,
+    program_name,
+    programs_of,
+)
 
 _LAUNCHER_SECONDS = 1.0
 """How long a launcher has to pass on the exit code of its server."""
@@ -46,7 +52,10 @@ class CleanStop:
             return False
         if launchers := list(filter(is_program, self._launchers)):
             if timing.monotonic() > self._launchers_due:
-                self._awaited = [*launchers, *self._servers()]  # a launcher may have started its server again
+                self._awaited = [
+                    *launchers,
+                    *_servers(self._supervisor),
+                ]  # a launcher may have started its server again
             return False
         _send(self._init, signal.SIGUSR2)
         return True
@@ -58,25 +67,31 @@ class CleanStop:
         if not (programs and processes):
             return
         self._init = processes[0]
-        self._awaited = self._servers() or processes[1:]
+        self._awaited = _servers(self._supervisor) or processes[1:]
         self._launchers = [pid for pid in programs if set(self._awaited).intersection(descendants(pid))]
         _send(self._init, signal.SIGUSR1)
         self._signal(set(programs).difference(self._launchers))
-
-    def _servers(self) -> list[int]:
-        """Return the processes that listen. Below each program, TCP counts first, because a launcher may have other sockets."""
-        tcp, udp = ({socket.inode for socket in read_listeners(self._supervisor, (name,))} for name in ("tcp", "udp"))
-        others = udp | read_unix_listeners(self._supervisor)
-        servers: list[int] = []
-        for program in programs_of(self._supervisor):
-            family = list(filter(is_program, [program, *descendants(program)]))
-            servers += holders_of_sockets(family, tcp) or holders_of_sockets(family, others)
-        return servers
 
     def _signal(self, pids: Iterable[int]) -> None:
         for pid in set(pids) - self._signalled:
             self._signalled.add(pid)
             _send(pid, self._number)
+
+
+def usual_signal(supervisor: int) -> str:
+    """Return `SIGINT` for PostgreSQL, which waits for its clients after `SIGTERM`, and otherwise `SIGTERM`."""
+    return "SIGINT" if set(map(program_name, _servers(supervisor))) == {"postgres"} else "SIGTERM"
+
+
+def _servers(supervisor: int) -> list[int]:
+    """Return the processes that listen. Below each program, TCP counts first, because a launcher may have other sockets."""
+    tcp, udp = ({socket.inode for socket in read_listeners(supervisor, (name,))} for name in ("tcp", "udp"))
+    others = udp | read_unix_listeners(supervisor)
+    servers: list[int] = []
+    for program in programs_of(supervisor):
+        family = list(filter(is_program, [program, *descendants(program)]))
+        servers += holders_of_sockets(family, tcp) or holders_of_sockets(family, others)
+    return servers
 
 
 def _send(pid: int, number: int) -> None:

@@ -35,9 +35,13 @@ def _programs_below(parent: int, children: Mapping[int, Sequence[int]]) -> Itera
             yield from _programs_below(pid, children)
 
 
+def program_name(pid: int) -> str:
+    return Path(_read_strings(pid, "cmdline")[0]).name
+
+
 def is_program(pid: int) -> bool:
     """Return whether a process is running, and is neither a shell nor strace."""
-    name = Path(_read_strings(pid, "cmdline")[0]).name
+    name = program_name(pid)
     return bool(name) and name not in _WRAPPERS  # a zombie has no command line
 
 

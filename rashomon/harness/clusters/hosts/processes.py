@@ -15,7 +15,7 @@ from rashomon.faults.restarts import MAX_STOP_SECONDS
 from rashomon.harness.clusters import failed_starts, replica_processes
 from rashomon.harness.clusters.call_connection import CallConnection
 from rashomon.harness.clusters.children import Children
-from rashomon.harness.clusters.clean_stop import CleanStop
+from rashomon.harness.clusters.clean_stop import CleanStop, usual_signal
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.executables.inside import PREPARED_ELSEWHERE, PREPARING
 from rashomon.harness.clusters.executables.listening_ports import read_listening_ports
@@ -143,7 +143,9 @@ class Processes(Host):
         return True
 
     def stop_settings(self, replica: str) -> tuple[str, float | None]:
-        return "", MAX_STOP_SECONDS  # a server may first let its clients finish, which takes MongoDB 15 s
+        child = self._running(replica)
+        signal = usual_signal(child.pid) if child and self._enter else ""
+        return signal, MAX_STOP_SECONDS  # a server may first let its clients finish, which takes MongoDB 15 s
 
     def command_lines(self, replica: str) -> list[str]:
         child = self._running(replica)
