@@ -70,7 +70,10 @@ def describe_unusable_operation(result: RunResult, has_followers: bool = False) 
 
 def describe_refused_writes(result: RunResult) -> str | None:
     """Return the response to the writes if none has succeeded, not even while the run waited for the cluster to form."""
-    has_written = any(counts.ok for f, counts in result.operations.by_function.items() if f not in READING)
+    # A transaction may only read. If one has written, the run has recorded its formation.
+    has_written = any(
+        counts.ok for f, counts in result.operations.by_function.items() if f not in (*READING, TRANSACTION)
+    )
     error = next((error for error in result.client_errors if error.f not in READING), None)
     if error is None or has_written or result.seconds.formation is not None:
         return None
@@ -109,7 +112,7 @@ def hint_for_result(result: RunResult, case: RunSpec) -> str | None:
         is_silent = error.typical.is_network_error or error.typical.is_timeout
         if is_silent and not error.typical.has_response:
             return lacks_peers
-        return None if WORKLOADS[case.workload.name].is_eventual else _REJECTED_HINT
+        return None if error.f == TRANSACTION or WORKLOADS[case.workload.name].is_eventual else _REJECTED_HINT
     if error.typical.is_timeout:
         return (
             f"`connect` did not finish within {case.clients.timeout_seconds:g} s while {case.clients.concurrency} clients "

@@ -91,6 +91,22 @@ def test_a_run_without_a_workload_is_not_probed_but_needs_its_data(options):
     assert after_healing(missing=CAUGHT_UP, **options).unmet == CAUGHT_UP
 
 
+def transaction(f, key, error=None):
+    event = {"process": 0, "f": "transaction", "key": "", "value": [[f, key, None if f == "r" else 1]]}
+    completion = {"type": "fail", "error": error} if error else {"type": "ok", "result": event["value"]}
+    return [{"type": "invoke", **event}, {**event, **completion}]
+
+
+@pytest.mark.parametrize(("f", "kind"), [("append", "write"), ("r", "read")])
+def test_each_sql_level_needs_a_successful_write_and_read(f, kind):
+    other = "r" if f == "append" else "append"
+    events = [*transaction(f, "x@rc"), *transaction(other, "x@s"), *transaction(f, "x@s", "division by zero")]
+    result = after_healing(*events)
+    assert result == unknown(result.sentence, OPERATIONS_WORKED)
+    assert f"no {kind} at serializable succeeded, so that level was not tested (division by zero)" in result.sentence
+    assert after_healing(*events, *transaction(f, "y@s"), *transaction(f, "y@s", "conflict")).verdict == "valid"
+
+
 def test_recorded_findings_outweigh_every_doubt():
     doubts = [condition_event(WORKS_AGAIN, "stalled"), condition_event(FIX_EXERCISED, "not exercised")]
     result = after_healing(*doubts, condition_event(CAUGHT_UP, None, LOSS, BEHIND), minimum_operations=3)

@@ -33,6 +33,7 @@ from rashomon.harness.checkers.run.operation_evidence import (
     MANY,
     Attempts,
     OperationEvidence,
+    attempts_by_level,
     collect_evidence,
     operations_of_run,
 )
@@ -112,6 +113,9 @@ def _problem_of_operations_in_run(history: Sequence[Event], options: CheckOption
         if not counts.ok and counts.unsuccessful >= (1 if options.every_function_must_succeed else MANY):
             why = next((f" ({error.text})" for error in count_errors(history) if error.f == f), "")
             return f"none of {counts.unsuccessful:,} {f} operations succeeded{why}, so the run proves little"
+    for attempts in attempts_by_level(history):
+        if not attempts.successes:
+            return _describe_failures(attempts, "succeeded, so that level was not tested")
     return _problem_of_operations(collect_evidence(operations_of_run(history), options.model))
 
 

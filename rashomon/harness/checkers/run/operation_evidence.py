@@ -10,7 +10,8 @@ from typing import NamedTuple
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, PairedOperations, pair_events
+from rashomon.harness.history.sql_levels import level_of_key
 
 MANY = 20
 """From this number of operations on, a common outcome is treated as a problem rather than as bad luck."""
@@ -114,6 +115,18 @@ def _attempts_by_function(operations: Iterable[HistoryOperation]) -> list[Attemp
         if operation.f not in by_function or operation.type == "ok":
             by_function[operation.f] = Attempts(operation.f, True, operation.type == "ok", operation.error)
     return list(by_function.values())
+
+
+def attempts_by_level(history: Iterable[Event]) -> list[Attempts]:
+    """Return the reads and the writes of each SQL level, if a run mixes levels. Each level has its own keys."""
+    by_name: dict[str, Attempts] = {}
+    for event in history:
+        if event.get("f") == TRANSACTION and event["type"] != "invoke":
+            for f, key, _ in event["value"]:
+                name = f"{'read' if f == 'r' else 'write'} at {level_of_key(key)}"
+                if level_of_key(key) and (name not in by_name or event["type"] == "ok"):
+                    by_name[name] = Attempts(name, True, event["type"] == "ok", event.get("error"))
+    return list(by_name.values())
 
 
 def _shows_change(model: Model, observations: Iterable[HistoryOperation]) -> bool:
