@@ -34,6 +34,8 @@ class SqlSurvey:
     """None for a replica that does not serve the data."""
     writers: list[str] = field(default_factory=list)
     has_writable_standbys: bool = False
+    has_one_server: bool = False
+    """Whether all writers lead to the same server, so that the others are proxies."""
     reason_by_excluded: dict[str, str] = field(default_factory=dict)
     separate: list[str] = field(default_factory=list)
     """The replicas that serve SQL, but have not got the writes."""
@@ -66,7 +68,10 @@ def survey_cluster(draft: str, likely_ports: Sequence[int], secrets: Mapping[str
         cluster.begin_run("sql-survey", seed=0)
         prober = _Prober(system, cluster.replicas, secrets, cluster.ready_seconds)
         prober.find_ports(ports_of)
-        return prober.examine(likely_ports[0])
+        try:
+            return prober.examine(likely_ports[0])
+        finally:
+            prober.drop_tables()
 
 
 class _Prober:
@@ -164,12 +169,17 @@ class _Prober:
         survey.separate = [replica for replica in servers if replica not in members]
         for replica in (replica for replica in self._replicas if replica not in servers):
             survey.reason_by_excluded[replica] = self._error_by_replica[replica].message
-        outcome = self._call(first, "promises", "several" if len(survey.writers) > 1 else "one")
+        identities = {self._call(writer, "identity", "").result or writer for writer in survey.writers}
+        survey.has_one_server = len(identities) == 1
+        outcome = self._call(first, "promises", "one" if survey.has_one_server else "several")
         if outcome.type != "ok" or not outcome.result[1]:
             reason = outcome.error or "it rejects an UPDATE at every isolation level"
             raise BadInput(f"{first} cannot run transactions: {reason}. Check the rights of the URL's user")
         survey.product, survey.levels = outcome.result
         return survey
+
+    def drop_tables(self) -> None:
+        in_parallel(lambda pair: self._call(pair[0], "drop_tables", "", pair[1]), list(self._port_by_replica.items()))
 
     def _writable(self, servers: Sequence[str]) -> list[str]:
         """Return the replicas that are not read-only, as soon as there is one."""

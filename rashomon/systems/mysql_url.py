@@ -25,7 +25,7 @@ from rashomon.harness.systems.database_driver import (
     DatabaseFailure,
     Login,
 )
-from rashomon.systems.mariadb_client import MariaDB
+from rashomon.systems.mariadb_client import GaleraView, MariaDB
 from rashomon.systems.sql_session import LoginRejected, Rejected, SqlSession, StatementResult
 
 _VARIABLES = {"host": "MYSQL_HOST", "port": "MYSQL_TCP_PORT", "socket": "MYSQL_UNIX_PORT", "password": "MYSQL_PWD"}
@@ -57,15 +57,19 @@ class MySQLSession(SqlSession):
     rollback_codes = (ER.LOCK_DEADLOCK, ER.CHECKREAD, 9007)  # Galera reports a conflict as a deadlock, and TiDB as 9007
     # Group Replication's 3101 is no such code: a member that leaves its group sends it for commits that the others may apply.
     read_only_query = "SELECT @@read_only"
+    identity_queries = (
+        "SELECT @@hostname, @@port, @@server_id",
+        "SELECT @@server_uuid",
+        "SHOW STATUS LIKE 'wsrep_gcomm_uuid'",
+    )
 
     def open(self, url: DatabaseUrl, timeout: float) -> None:
         login = _complete(replace(url, database=url.database or "rashomon")) | {"socket": ""}
-        if login["ssl_mode"] == "preferred":  # PyMySQL would spend 0.1 s on each connection to load certificates
-            login["ssl_mode"] = "disabled"
         self.database = "`" + login["database"].replace("`", "``") + "`"
         self.level = ""
         try:
             self.connection = _connect(login | {"database": None}, timeout)
+            self.view = GaleraView(self.connection)
         except pymysql.Error as error:
             kind = LoginRejected if error.args and error.args[0] in _LOGIN_ERRORS else ConnectionError
             raise kind(str(_failure(error))) from None
@@ -103,6 +107,14 @@ class MySQLSession(SqlSession):
             self.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {level}")
             self.level = level
         self.execute("START TRANSACTION")
+
+    def commit(self) -> None:
+        try:
+            super().commit()
+        except Rejected as error:
+            if error.code in self.rollback_codes:
+                self.view.confirm_rollback()
+            raise
 
     def close(self) -> None:
         self.connection.close()
@@ -191,9 +203,19 @@ def _execute(login: Login, statement: str) -> None:
         raise _failure(error) from None
 
 
+class _OptionalTlsConnection(pymysql.Connection):  # type: ignore[misc]
+    """Uses TLS only if the server offers it. PyMySQL has no such mode before 1.2, and then spends 0.1 s on each connection."""
+
+    def _request_authentication(self) -> None:
+        if not self.server_capabilities & CLIENT.SSL:
+            self.ssl = False
+            self.client_flag &= ~CLIENT.SSL
+        super()._request_authentication()
+
+
 def _connect(login: Login, timeout: float, link_host: str | None = None) -> Any:
     """Connect to the server, through `link_host` if that is given. TLS is verified against the server's own name."""
-    connection = pymysql.connect(
+    connection = (_OptionalTlsConnection if login["ssl_mode"] == "preferred" else pymysql.Connection)(
         host="localhost" if login["socket"] else login["host"],
         port=login["port"],
         unix_socket=login["socket"] or None,
@@ -219,11 +241,11 @@ def _connect(login: Login, timeout: float, link_host: str | None = None) -> Any:
 
 def _tls_options(login: Login) -> dict[str, Any]:
     mode = login["ssl_mode"]
-    if mode in ("disabled", "preferred"):
-        return {"ssl_disabled": mode == "disabled"}
+    if mode == "disabled":
+        return {"ssl_disabled": True}
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = mode == "verify_identity"
-    if mode == "required":
+    if mode in ("preferred", "required"):
         context.verify_mode = ssl.CERT_NONE
     elif "ssl_ca" in login:
         context.load_verify_locations(login["ssl_ca"])

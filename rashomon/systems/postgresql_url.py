@@ -6,7 +6,7 @@ import math
 import os
 import re
 import socket
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import Any
 
 import psycopg
@@ -20,13 +20,19 @@ from rashomon.harness.systems.database_driver import (
     DatabaseFailure,
     Login,
 )
-from rashomon.systems.postgresql_client import PostgreSQL, ResponseTimeouts
-from rashomon.systems.sql_session import LoginRejected, Rejected, SqlSession, StatementResult
+from rashomon.systems.postgresql_client import PostgreSQL, ResponseTimeouts, committing
+from rashomon.systems.sql_session import TABLES, LoginRejected, Rejected, SqlSession, StatementResult
+from rashomon.systems.sql_statements import definitions
 
 _LOGIN_ERROR = re.compile(
     r'password|private key file|pg_hba\.conf|(role|database) ".*" does not exist|permission denied|not permitted'
 )
 """libpq has no code for the error of a connection."""
+_SUBSCRIPTIONS_WITHOUT_TABLE = f"""
+    SELECT quote_ident(subname) FROM pg_subscription JOIN pg_database ON pg_database.oid = subdbid
+    WHERE datname = current_database() AND subenabled AND NOT pg_is_in_recovery()
+    AND NOT EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = to_regclass('{TABLES[0]}'))
+"""
 
 
 class PostgreSQLByUrl(PostgreSQL):
@@ -51,6 +57,7 @@ class PostgreSQLSession(SqlSession, ResponseTimeouts):
     default_port = 5432
     rollback_codes = ("40001", "40P01")  # a serialization failure and a deadlock; after 40003, the outcome is unknown
     read_only_query = "SHOW transaction_read_only"
+    identity_queries = ("SELECT extract(epoch FROM pg_postmaster_start_time()), inet_server_port()",)
 
     def open(self, url: DatabaseUrl, timeout: float) -> None:
         self.timeout = timeout
@@ -66,7 +73,7 @@ class PostgreSQLSession(SqlSession, ResponseTimeouts):
 
     def execute(self, statement: str) -> StatementResult:
         try:
-            with self.limit(self.connection):
+            with self.limit(self.connection), committing() if statement == "COMMIT" else nullcontext():
                 cursor = self.connection.execute(statement)
             return StatementResult(cursor.rowcount, cursor.fetchall() if cursor.description else ())
         except psycopg.Error as error:
@@ -76,6 +83,19 @@ class PostgreSQLSession(SqlSession, ResponseTimeouts):
 
     def begin(self, level: str) -> None:
         self.execute(f"BEGIN ISOLATION LEVEL {level}")
+
+    def subscribe(self) -> None:
+        """Logical replication copies no `CREATE TABLE`, and ignores a new table until the subscription is refreshed."""
+        try:
+            subscriptions = self.execute(_SUBSCRIPTIONS_WITHOUT_TABLE).rows
+        except Rejected:  # the product has no such catalog
+            return
+        for (subscription,) in subscriptions:
+            for statement in (
+                *definitions(self.scheme, TABLES),
+                f"ALTER SUBSCRIPTION {subscription} REFRESH PUBLICATION",
+            ):
+                self.execute(statement)
 
     def close(self) -> None:
         if self.closed is not None:

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from rashomon.harness.history.sql_levels import SQL_LEVELS
-
-_UNKNOWN = dict.fromkeys(SQL_LEVELS[1:], "read-uncommitted")
+_UNKNOWN = {"read committed": "read-committed", "repeatable read": "read-committed", "serializable": "serializable"}
+"""What the names of the levels promise in every database. Requiring less would let a broken database pass."""
 _POSTGRESQL = {
     "read committed": "read-committed",
     "repeatable read": "snapshot-isolation",

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import itertools
 import random
+import secrets
 import time
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, ClassVar, NamedTuple
 
@@ -18,8 +20,10 @@ from rashomon.harness.database_url import DatabaseUrl, parse_url
 from rashomon.harness.history.events import SERVER_ROLE
 from rashomon.harness.history.sql_levels import PRIMARY, STANDBY, level_of_key, level_on_standby
 from rashomon.systems.sql_products import promises_of
-from rashomon.systems.sql_statements import TABLES, definitions, parse_value, statements_of
+from rashomon.systems.sql_statements import definitions, parse_value, statements_of, table_names
 
+TABLES = table_names(f"rashomon_{secrets.token_hex(4)}")
+"""One process has all clients of a cluster. Its tables have their own names, because a database may outlive the cluster."""
 _READ_ONLY_TRANSACTION = "25006"
 _connection_numbers: dict[str, Iterator[int]] = defaultdict(itertools.count)
 
@@ -55,8 +59,10 @@ class SqlSession(ABC):
     options: dict[str, Any]
     default_port: ClassVar[int]
     rollback_codes: ClassVar[tuple[int | str, ...]]
-    """The errors of `COMMIT` after which the transaction is certainly rolled back."""
+    """The errors of `COMMIT` that mean a rollback."""
     read_only_query: ClassVar[str]
+    identity_queries: ClassVar[tuple[str, ...]]
+    """Queries whose results, taken together, differ between any two servers of a cluster."""
     _role_in_transaction = ""
 
     @abstractmethod
@@ -72,6 +78,13 @@ class SqlSession(ABC):
 
     @abstractmethod
     def close(self) -> None: ...
+
+    def commit(self) -> None:
+        """Raises another exception than `Rejected` if one of the `rollback_codes` cannot be trusted."""
+        self.execute("COMMIT")
+
+    def subscribe(self) -> None:  # noqa: B027
+        """Prepare this server for the rows of the new tables, if its replication does not create tables."""
 
     def create_database(self) -> None:  # noqa: B027
         """Create the database of the URL, if a connection is possible without it."""
@@ -102,9 +115,11 @@ class SqlSession(ABC):
         self._has_run_session = True
 
     def role(self) -> str:
+        return STANDBY if self._is_read_only() or self.options["primary"] not in ("", self.host) else PRIMARY
+
+    def _is_read_only(self) -> bool:
         # MariaDB 12 has several values that mean read-only, such as `NO_LOCK`.
-        is_read_only = str(self.execute(self.read_only_query).rows[0][0]).lower() not in ("off", "0")
-        return STANDBY if is_read_only or self.options["primary"] not in ("", self.host) else PRIMARY
+        return str(self.execute(self.read_only_query).rows[0][0]).lower() not in ("off", "0")
 
     def transaction(self, steps: Iterable[list[Any]]) -> list[list[Any]]:
         self._run_session()
@@ -125,7 +140,7 @@ class SqlSession(ABC):
                 done.append([step[0], step[1], self._perform(position, step)])
                 time.sleep(random.uniform(0, 2 * pause_seconds))
             is_committing = True
-            self.execute("COMMIT")
+            self.commit()
             return done
         except InterruptedError:  # from `steps`
             self.execute("ROLLBACK")
@@ -143,7 +158,7 @@ class SqlSession(ABC):
         return {SERVER_ROLE: role} if role else {}
 
     def _perform(self, position: int, step: Sequence[Any]) -> Any:
-        statement, *fallback = statements_of(self.scheme, self.options, position, step)
+        statement, *fallback = statements_of(self.scheme, TABLES, self.options, position, step)
         response = self.execute(statement)
         if step[0] == "r":
             if len(response.rows) > 1:  # as a value, this is an anomaly that the checker reports
@@ -167,14 +182,30 @@ class SqlSession(ABC):
         if self.role() != PRIMARY:
             raise RolledBack("it is a standby")
         self.create_database()
-        for statement in definitions(self.scheme):
+        for statement in definitions(self.scheme, TABLES):
             self.execute(statement)
         if not self._has_row(marker):
             self.execute(f"INSERT INTO {TABLES[0]} (id, sk) VALUES ('{marker}', '{marker}')")
 
     def require_tables(self, marker: str) -> None:
-        if not self._has_row(marker):
-            raise RolledBack("it lacks the first row")
+        try:
+            if not self._has_row(marker):
+                raise RolledBack("it lacks the first row")
+        except (Rejected, RolledBack):
+            self.subscribe()
+            raise
+
+    def drop_tables(self, _key: str) -> None:
+        if not self._is_read_only():
+            self.execute(f"DROP TABLE IF EXISTS {', '.join(TABLES)}")
+
+    def identity(self, _key: str) -> str:
+        """Return a text that is the same for a server and for a proxy in front of that server."""
+        rows: list[Sequence[Any]] = []
+        for query in self.identity_queries:
+            with suppress(Rejected):
+                rows += self.execute(query).rows
+        return str(rows or self.host)
 
     def _has_row(self, key: str) -> bool:
         return bool(self.execute(f"SELECT id FROM {TABLES[0]} WHERE id = '{key}'").rows)

@@ -14,27 +14,31 @@ from typing import Any
 from rashomon.harness.history.sql_levels import level_of_key
 from rashomon.harness.systems.sql.description import MAX_TABLES
 
-TABLES = tuple(f"rashomon_{number}" for number in range(MAX_TABLES))
+
+def table_names(prefix: str) -> list[str]:
+    return [f"{prefix}_{number}" for number in range(MAX_TABLES)]
 
 
-def definitions(scheme: str) -> list[str]:
+def definitions(scheme: str, tables: Sequence[str]) -> list[str]:
     """Return the statements that create the tables. They can be repeated."""
     columns = "id VARCHAR(64) PRIMARY KEY, sk VARCHAR(64) NOT NULL"
     if scheme == "mysql":
-        return [f"CREATE TABLE IF NOT EXISTS {table} ({columns}, val LONGTEXT, KEY (sk))" for table in TABLES]
-    tables = [f"CREATE TABLE IF NOT EXISTS {table} ({columns}, val TEXT)" for table in TABLES]
-    return tables + [f"CREATE INDEX IF NOT EXISTS {table}_sk ON {table} (sk)" for table in TABLES]
+        return [f"CREATE TABLE IF NOT EXISTS {table} ({columns}, val LONGTEXT, KEY (sk))" for table in tables]
+    indexes = [f"CREATE INDEX IF NOT EXISTS {table}_sk ON {table} (sk)" for table in tables]
+    return [f"CREATE TABLE IF NOT EXISTS {table} ({columns}, val TEXT)" for table in tables] + indexes
 
 
-def statements_of(scheme: str, options: Mapping[str, Any], position: int, step: Sequence[Any]) -> list[str]:
+def statements_of(
+    scheme: str, tables: Sequence[str], options: Mapping[str, Any], position: int, step: Sequence[Any]
+) -> list[str]:
     """Return the statements for the step at a position of its transaction. A second one runs if the first finds no row."""
     f, key, value = step
     text = _literal(scheme, ("," if f == "append" else "") + json.dumps(value))
     if f == "find":
         return [
-            " UNION ALL ".join(f"SELECT id FROM {table} WHERE val = {text}" for table in TABLES[: options["tables"]])
+            " UNION ALL ".join(f"SELECT id FROM {table} WHERE val = {text}" for table in tables[: options["tables"]])
         ]
-    table = TABLES[zlib.crc32(key.encode()) % options["tables"]]
+    table = tables[zlib.crc32(key.encode()) % options["tables"]]
     name = _literal(scheme, key)
     dice = zlib.adler32(repr((position, key, None if f == "r" else value)).encode()) * 2654435761 >> 16
     is_secondary = options["lookup"] == "secondary" or (options["lookup"] == "mixed" and dice & 1)
@@ -43,7 +47,9 @@ def statements_of(scheme: str, options: Mapping[str, Any], position: int, step: 
         return [f"SELECT val FROM {table} WHERE {condition}"]
     if f == "delete":
         return [f"DELETE FROM {table} WHERE {condition}"]
-    new_value = f"CONCAT({table}.val, {text})" if f == "append" else text
+    # PostgreSQL's CONCAT is not immutable, so Citus rejects it in an UPDATE. In MySQL, `||` means OR.
+    appended = f"CONCAT({table}.val, {text})" if scheme == "mysql" else f"{table}.val || {text}"
+    new_value = appended if f == "append" else text
     insert = f"INSERT INTO {table} (id, sk, val) VALUES ({name}, {name}, {text})"
     if options["upsert"] == "update-first" or (options["upsert"] == "mixed" and dice & 2):
         return [f"UPDATE {table} SET val = {new_value} WHERE {condition}", insert]
@@ -52,14 +58,14 @@ def statements_of(scheme: str, options: Mapping[str, Any], position: int, step: 
 
 
 def script_of(scheme: str, options: Mapping[str, Any], transaction: Mapping[str, Any]) -> list[str]:
-    """Return the lines that show an operation of a finding."""
+    """Return the lines that show an operation of a finding. The tables lack the random part of their names."""
     steps = transaction["value"]
     level = (transaction.get("level") or level_of_key(steps[0][1]) or options["isolation"]).upper()
     lines = [f"BEGIN ISOLATION LEVEL {level};"]
     if scheme == "mysql":
         lines = [f"SET SESSION TRANSACTION ISOLATION LEVEL {level};", "START TRANSACTION;"]
     for position, step in enumerate(steps):
-        statement, *fallback = statements_of(scheme, options, position, step)
+        statement, *fallback = statements_of(scheme, table_names("rashomon"), options, position, step)
         lines += [f"{statement};", *(f"{insert};  -- if no row was updated" for insert in fallback)]
     return [*lines, "-- rolled back" if transaction["type"] == "fail" else "COMMIT;"]
 

@@ -69,12 +69,19 @@ def test_the_variable_of_a_standby_does_not_replace_the_password(monkeypatch):
     assert written("store")[1].client_options["secrets"] == {"password": "pw-1"}
 
 
+def test_a_password_that_is_already_in_the_usual_variable_stays_there(monkeypatch):
+    monkeypatch.setenv("PGPASSWORD", "pw-1")
+    output = said('node1: {image: "postgres:16"}\nnode2: {image: "postgres:16"}', None, "--client", POSTGRESQL)
+    assert "export" not in output
+    assert written("store")[1].description.sql.password_variable == "PGPASSWORD"
+
+
 def test_the_password_of_a_key_file_goes_into_a_variable_too(monkeypatch, surveyed_secrets):
     services = 'node1: {image: "postgres:16"}\nnode2: {image: "postgres:16"}'
     output = said(services, None, "--client", "postgresql://ann:pw-1@localhost/shop?sslkey=/ann.key&sslpassword=pw-2")
-    assert "export PGPASSWORD=" in output and "export RASHOMON_SQL_SSLPASSWORD=" in output
+    assert "export RASHOMON_SQL_PASSWORD=" in output and "export RASHOMON_SQL_SSLPASSWORD=" in output
     assert "pw-2" not in output + Path("store.yaml").read_text()
-    monkeypatch.setenv("PGPASSWORD", "pw-1")
+    monkeypatch.setenv("RASHOMON_SQL_PASSWORD", "pw-1")
     system = written("store")[1]
     with pytest.raises(ClusterError, match="RASHOMON_SQL_SSLPASSWORD is not set: set it to the sslpassword"):
         dict(system.client_options)

@@ -94,8 +94,8 @@ def client_from_url(text: str, start: ReplicaSetup, port: int | None) -> NewClie
             client.unset_variables.append(variable)
     if (survey.separate and len(members) == 1) or (others and "run" in start.keys):
         client.missing.append(
-            f"A write to {survey.writers[0]} has not reached {join_names(others)}: add the steps that set up the "
-            "replication, remove the new files, and repeat this command."
+            f"A write to a new table on {survey.writers[0]} has not reached {join_names(others)}: add the steps that "
+            "set up the replication of all new tables, remove the new files, and repeat this command."
         )
     client.keys = as_yaml(keys) if keys else ""
     client.keys += _section_text(section, url.scheme, has_standbys) + _levels_text(survey)
@@ -138,14 +138,15 @@ def _password_of_service(start: ReplicaSetup, url: DatabaseUrl) -> str:
 def _variable_of_secret(start: ReplicaSetup, secret: str, value: str, usual_variable: str) -> tuple[str, bool]:
     """Return the variable from which a run can take a secret, such as `password`, and whether it already has that value.
 
-    A run prefers the value of the first service that has the variable, such as the `PGPASSWORD` of a standby.
+    A run prefers the value of the first service that has the variable, such as the `PGPASSWORD` of a standby. The user
+    is never asked to set the `usual_variable`, because the client programs in start lines and scripts would read it too.
     """
     services = start.compose.replicas if start.compose else ()
     of_services = ChainMap(*(dict(service.environment) for service in services))
     for name, known in of_services.items():
         if known == value and ("PASS" in name.upper() or "PWD" in name.upper()):
             return name, True
-    is_usual = secret == "password" and usual_variable not in of_services
+    is_usual = secret == "password" and usual_variable not in of_services and os.environ.get(usual_variable) == value
     name = usual_variable if is_usual else f"RASHOMON_SQL_{secret.upper()}"
     return name, os.environ.get(name) == value
 
@@ -160,7 +161,9 @@ def _section_text(section: Mapping[str, Any], scheme: str, has_standbys: bool) -
 
 def _levels_text(survey: SqlSurvey) -> str:
     source = (
-        f"what the manual of {survey.product} promises with these settings" if survey.product else "what you require"
+        f"what the manual of {survey.product} promises with these settings"
+        if survey.product
+        else "what the names promise"
     )
     return f"levels:  # {source}\n" + "".join(f"  {level}: {promise}\n" for level, promise in survey.levels.items())
 
@@ -174,6 +177,8 @@ def _describe(survey: SqlSurvey) -> Iterator[str]:
         yield f"Writes go to {join_names(survey.writers)}, and appear on {join_names(standbys)}, where clients only read."
     elif len(survey.writers) > 1:
         yield f"{join_names(survey.writers)} all take writes, so the clients spread over them."
+    if len(survey.writers) > 1 and survey.has_one_server:
+        yield f"{join_names(survey.writers)} lead to the same server, directly or as its proxy."
     if survey.has_writable_standbys:
         yield f"A standby is not read-only, so writes stay with {survey.writers[0]} even after a failover."
     for replica in survey.separate:
@@ -181,4 +186,4 @@ def _describe(survey: SqlSurvey) -> Iterator[str]:
     for replica, reason in survey.reason_by_excluded.items():
         yield f"{replica} gets no clients, because it accepts no connection with this URL ({reason})."
     if not survey.product:
-        yield "The promises of this database are unknown, so most anomalies count as allowed: raise its `levels`."
+        yield "This product is unknown, so each level must keep what its name promises: compare `levels` with its manual."

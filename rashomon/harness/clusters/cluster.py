@@ -28,7 +28,7 @@ from __future__ import annotations
 import logging
 import shutil
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
@@ -78,6 +78,13 @@ class _NamesRequestsByRun(Protocol):
     """A system whose request IDs contain the name of the run."""
 
     run_name: str
+
+
+@runtime_checkable
+class _CleansUp(Protocol):
+    """A system that removes its test data before the replicas stop, because their files may outlive the cluster."""
+
+    def clean_up(self, running: Iterable[str]) -> None: ...
 
 
 @final
@@ -189,6 +196,8 @@ class RealCluster:
     def _take_down(self) -> None:
         """Undo `_start_parts`, even if it failed halfway."""
         try:
+            if self._is_connected and isinstance(self.system, _CleansUp):
+                self.system.clean_up(replica for replica in self.replicas if self.state(replica) == "up")
             if self.host.outlives_run and self._is_connected:
                 self._repair()
                 self.host.wait_until_healthy()

@@ -25,7 +25,7 @@ A description names its client with `client`, `http`, `sql` or `command`. The la
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -108,6 +108,9 @@ class ClientInterface(ABC):
         """Prepare a cluster that has just started for the workload. Raises `ClusterError`."""
         if self.setup_requests:
             set_up(self.setup_requests, self.methods or (), replicas, connect, seconds)
+
+    def clean_up_cluster(self, replicas: Iterable[str], connect: Callable[[], Client]) -> None:  # noqa: B027
+        """Remove what `prepare_cluster` has created, through the replicas that still run."""
 
     @property
     def described_operations(self) -> frozenset[str]:

@@ -384,6 +384,10 @@ class ExternalSystem(System):
             replicas = [place.replica for place in places if self.serves_clients(place.replica)]
             self.client_kind.prepare_cluster(replicas, self.client, timeout_seconds)
 
+    def clean_up(self, running: Iterable[str]) -> None:
+        if self.run_name and not self.description.start:  # start lines change only private copies of the files
+            self.client_kind.clean_up_cluster(filter(self.serves_clients, running), self.client)
+
     def hint_for_death(self, place: Place, exit_code: int | None, reason: str) -> str:
         kind = self._kind_of(place.replica)
         if kind.user and "Permission denied" in reason and Path(self._python).name in reason:

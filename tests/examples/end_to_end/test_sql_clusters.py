@@ -1,9 +1,13 @@
-"""PostgreSQL with a standby, described by its URL."""
+"""Clusters of PostgreSQL and MariaDB, described by their URLs."""
 
 from __future__ import annotations
 
 import json
 import os
+import re
+import shlex
+import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 
@@ -29,6 +33,20 @@ LINES = [
     {"run": f"{AS_USER}/postgres -D data/2 -p 5434 -k ''", "ports": [5434]},
 ]
 
+PROXY = """
+import select, socket, socketserver
+
+class Relay(socketserver.BaseRequestHandler):
+    def handle(self):
+        with socket.create_connection(("localhost", 5433)) as server:
+            peers = {self.request: server, server: self.request}
+            while data := (source := select.select(peers, [], [])[0][0]).recv(65536):
+                peers[source].sendall(data)
+
+socketserver.ThreadingTCPServer.allow_reuse_address = True
+socketserver.ThreadingTCPServer(("", 6432), Relay).serve_forever()
+"""
+
 
 @pytest.fixture
 def trial(tmp_path):
@@ -43,9 +61,9 @@ def trial(tmp_path):
         yield trial
 
 
-def init(trial, url):
+def init(trial, url, lines=LINES):
     (trial.place / "start.txt").write_text(
-        "".join(f"{line if isinstance(line, str) else line['run']}\n" for line in LINES)
+        "".join(f"{line if isinstance(line, str) else line['run']}\n" for line in lines)
     )
     return trial.run("init", "start.txt", "--name", "store", "--client", url)
 
@@ -82,10 +100,11 @@ def test_a_failed_start_is_explained_although_no_traffic_is_recorded(trial):
 def test_init_finds_the_ports_the_primary_and_the_promises(trial):
     code, output = init(trial, URL.replace("postgres@", "postgres:hunter2@"))
     text = (trial.place / "store.yaml").read_text()
-    assert code == 0 and "hunter2" not in text + output and "export PGPASSWORD=..." in output
+    assert code == 0 and "hunter2" not in text + output and "export RASHOMON_SQL_PASSWORD=..." in output
     keys = yaml.safe_load(text)
     assert (keys["leader_role"], keys["sql"]["port"], keys["levels"]) == ("primary", [5433, 5434], LEVELS)
     assert keys["data_paths"] == ["data"] and "failed_restart" not in keys
+    assert "did not stop" not in output
 
 
 def test_init_explains_a_rejected_login(trial):
@@ -102,3 +121,85 @@ def test_postgresql_needs_no_root(trial):
     trial.prefix = [*as_ordinary_user(trial.place), "env", "TMPDIR=/tmp"]
     code, output = trial.run("init", "start.txt", "--name", "store", "--client", URL.replace("postgres@", "nobody@"))
     assert code == 0 and "Writes go to n1, and appear on n2" in output, output
+
+
+def run(trial, **keys):
+    (trial.place / "short.yaml").write_text(json.dumps({"systems": "store.yaml", "duration_seconds": 2, **keys}))
+    code, output = trial.run("run", "short.yaml")
+    return code, " ".join(output.split())
+
+
+def psql(port, statement):
+    return f"psql -h localhost -p {port} -U postgres -v ON_ERROR_STOP=1 -c {shlex.quote(statement)}"
+
+
+def test_one_server_behind_a_proxy_keeps_its_promises(trial):
+    (trial.place / "proxy.py").write_text(PROXY)
+    code, output = init(trial, URL, [*LINES[:3], "python3 proxy.py"])
+    assert code == 0 and "n1 and n2 lead to the same server" in output, output
+    assert yaml.safe_load((trial.place / "store.yaml").read_text())["levels"] == LEVELS
+
+
+def test_a_subscriber_of_logical_replication_gets_the_tables(trial):
+    lines = [
+        *LINES[:2],
+        LINES[1].replace("data/1", "data/2"),
+        {**LINES[2], "run": LINES[2]["run"] + " -c wal_level=logical"},
+        LINES[4],
+        psql(5433, "CREATE PUBLICATION p FOR ALL TABLES"),
+        psql(5434, "CREATE SUBSCRIPTION s CONNECTION 'host=localhost port=5433 user=postgres' PUBLICATION p"),
+    ]
+    sql = {"url": URL, "port": [5433, 5434], "primary": "n1"}
+    (trial.place / "store.yaml").write_text(json.dumps({"start": lines, "leader_role": "primary", "sql": sql}))
+    code, output = run(trial)
+    assert code == 0, output
+    events = [event for path in trial.place.rglob("history.jsonl") for event in read_history(path)]
+    reads = [event["result"] for event in events if event["type"] == "ok" and event.get("replica") == "n2"]
+    assert any(value for steps in reads for _, _, value in steps)
+
+
+def test_postgresql_stops_cleanly_although_clients_are_connected(trial):
+    (trial.place / "store.yaml").write_text(json.dumps({"start": LINES[:3], "sql": {"url": URL}}))
+    code, output = run(trial, duration_seconds=3, faults={"restart": {"at_seconds": [1], "for_seconds": 0.5}})
+    assert code == 0 and "1 fault took effect" in output, output
+    assert any("exited after SIGINT" in path.read_text() for path in trial.place.rglob("history.jsonl"))
+
+
+def test_a_client_whose_writes_all_fail_does_not_pass_its_check(trial):
+    sql = {"url": URL, "port": [5433, 5434], "sessions": ["SET role = pg_read_all_data"]}
+    description = {"start": LINES, "leader_role": "primary", "sql": sql, "ready_seconds": 10}
+    (trial.place / "store.yaml").write_text(json.dumps(description))
+    code, output = run(trial)
+    assert code == 3 and "no replica has acknowledged a write" in output and "permission denied" in output, output
+
+
+def test_an_existing_database_is_left_as_it_was(trial):
+    def shell(command, statement=""):
+        options = {"cwd": trial.place, "input": statement, "capture_output": True, "text": True}
+        return subprocess.run(["sh", "-c", command], check=True, **options).stdout
+
+    single_user = f"{AS_USER}/postgres --single -D data/1"
+    shell(f"{LINES[0]} && {LINES[1]} && echo 'host all all all trust' >> data/1/pg_hba.conf")
+    shell(single_user, "CREATE TABLE rashomon_0 AS SELECT 'my row' AS id")
+    description = {"run": f"exec {AS_USER}/postgres -D $HERE/data/1 -p 5433 -k '' -h '*'", "sql": {"url": URL}}
+    (trial.place / "store.yaml").write_text(json.dumps(description))
+    code, output = run(trial, replicas=1)
+    assert code == 0, output
+    tables = shell(single_user, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+    assert re.findall(r"rashomon\w*", tables) == ["rashomon_0"]
+    assert "my row" in shell(single_user, "TABLE rashomon_0")
+
+
+def test_mariadb_gets_tls_by_default_and_its_steps_do_not_get_the_password(trial):
+    pytest.importorskip("pymysql")
+    if not (shutil.which("mariadbd") and shutil.which("openssl")):
+        pytest.skip("needs MariaDB, and OpenSSL")
+    options = "--no-defaults --user=root --datadir=$PWD/data --innodb-log-file-size=8M"
+    lines = [
+        "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout key.pem -out cert.pem",
+        f"mariadb-install-db {options} --auth-root-authentication-method=normal --skip-test-db",
+        f"mariadbd {options} --socket=s --port=3307 --ssl-cert=$PWD/cert.pem --ssl-key=$PWD/key.pem",
+        "mariadb -h 127.0.0.1 -P 3307 -u root -e \"GRANT ALL ON *.* TO app IDENTIFIED BY 'hunter2' REQUIRE SSL\"",
+    ]
+    code, output = init(trial, "app:hunter2@tcp(localhost:3307)/shop?parseTime=true", lines)
+    assert code == 0 and "MariaDB listens on port 3307" in output and "clean stop" in output, output

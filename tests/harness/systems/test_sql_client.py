@@ -17,6 +17,7 @@ from rashomon.harness.workloads import make_workload
 from rashomon.node.protocol import Outcome
 from rashomon.systems.sql_products import promises_of
 from rashomon.systems.sql_session import Rejected, RolledBack, SqlSession, StatementResult
+from rashomon.systems.sql_statements import statements_of
 from tests.harness.explore.test_real_search import has_strace, search_of  # noqa: F401
 from tests.support.http_service import exchange
 from tests.support.sql_histories import LEVELS
@@ -127,10 +128,10 @@ GROUP = INNODB | {"@@group_replication_group_name": "a"}
     [
         ("postgresql", {"version()": "PostgreSQL 15"}, False, ("snapshot-isolation", "serializable")),
         ("postgresql", {"version()": "CockroachDB CCL v24"}, True, ("snapshot-isolation", "serializable")),
-        ("postgresql", {"version()": "Other 1.0"}, False, ("read-uncommitted", "read-uncommitted")),
+        ("postgresql", {"version()": "Other 1.0"}, False, ("read-committed", "serializable")),
         ("mysql", INNODB, False, ("read-committed", "serializable")),
         ("mysql", INNODB | SNAPSHOTS | {"@@wsrep_on": "1"}, True, ("snapshot-isolation", "read-committed")),
-        ("mysql", INNODB | SNAPSHOTS | {"@@wsrep_on": "0"}, True, ("read-uncommitted", "read-uncommitted")),
+        ("mysql", INNODB | SNAPSHOTS | {"@@wsrep_on": "0"}, True, ("read-committed", "serializable")),
         ("mysql", GROUP, True, ("read-committed", "read-committed")),
         ("mysql", GROUP | {"@@group_replication_consistency": "EVENTUAL"}, False, ("read-committed", "read-committed")),
         ("mysql", GROUP | {"@@group_replication_consistency": "BEFORE"}, False, ("read-committed", "serializable")),
@@ -251,3 +252,10 @@ def test_one_level_and_reads_on_the_primary_alone(tmp_path):
     case = search.case_of(search.next_trial())
     assert (case.workload.options["sql_levels"], case.workload.options["read_replicas"]) == (["read committed"], False)
     assert case.checks.options["isolation"]["sql"]["standbys"] == "unread"
+
+
+@pytest.mark.parametrize(("scheme", "value"), [("postgresql", "t.val || ',1'"), ("mysql", "CONCAT(t.val, ',1')")])
+@pytest.mark.parametrize("upsert", ["native", "update-first"])
+def test_an_append_uses_the_form_that_sharded_tables_accept(scheme, value, upsert):
+    options = {"tables": 1, "lookup": "primary", "upsert": upsert}
+    assert f"val = {value}" in statements_of(scheme, ["t"], options, 0, ["append", "x", 1])[0]

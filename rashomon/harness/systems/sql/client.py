@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import closing, suppress
 from importlib import import_module
 from typing import Any
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.parallel import in_parallel
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.files import PACKAGE_DIRECTORY, python_path
 from rashomon.harness.history.operation_errors import OperationError
@@ -29,6 +30,7 @@ _MAX_CLIENTS = 20
 """PostgreSQL accepts 100 connections by default, and a connection outlives its client during a fault."""
 _MAX_RATE = 300
 _SETUP_TIMEOUT_SECONDS = 10.0
+_DROP_SECONDS = 3.0
 _PAUSE_SECONDS = 0.2
 _LOGIN_SECONDS = 3.0
 """How long all replicas may reject the login."""
@@ -143,6 +145,10 @@ class DescribedSqlClient(ClientInterface):
                         f"{problem} ({errors}). If the cluster only needs more time, raise `ready_seconds`"
                     )
                 timing.sleep(_PAUSE_SECONDS)
+
+    def clean_up_cluster(self, replicas: Iterable[str], connect: Callable[[], Client]) -> None:
+        with suppress(ClusterError):  # the password is missing, which `prepare_cluster` has reported
+            in_parallel(lambda replica: call(connect(), replica, "drop_tables", "", _DROP_SECONDS), list(replicas))
 
     @property
     def _login_advice(self) -> str:
