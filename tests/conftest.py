@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import gc
 import os
 import random
@@ -14,6 +15,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from rashomon.secrets import redact
 from tests.support import end_to_end, long_sample, parts, phases
 from tests.support.tiers import has_only_slow_tests
 
@@ -22,6 +24,14 @@ settings.register_profile("rashomon", deadline=None, suppress_health_check=[Heal
 settings.load_profile("rashomon")
 
 SHUFFLE_SEED = os.environ.get("RASHOMON_SHUFFLE")
+
+
+@pytest.fixture(autouse=True)
+def _own_secrets() -> Generator[None]:
+    """Forget the secrets that a test has learned, which would be hidden in the messages of later tests."""
+    before = {name: copy.copy(value) for name, value in vars(redact._knowledge).items() if name != "lock"}
+    yield
+    vars(redact._knowledge).update(before, with_environment=None)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

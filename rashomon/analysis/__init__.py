@@ -4,7 +4,7 @@
     tested_system.py   the set-up of a system, and the limits of the method for it
     version.py         the version command, or the program's checksum
     named_files.py     the files that a description names
-    secrets.py         finds and hides passwords and tokens
+    secrets.py         hides the secrets, and also what only may be one
     findings.py        chooses the run that shows a finding best, and reads its proof
     saved_runs.py      finds the run directories
     stack_trace.py     the lines of a log around the error of a crash

@@ -12,7 +12,7 @@ from typing import Any
 import yaml
 
 from rashomon.analysis.named_files import NamedFile, read_named_files
-from rashomon.analysis.secrets import HIDDEN, Secrets, is_secret_name, names_variables
+from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.version import ProductVersion, version_of
 from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
@@ -25,11 +25,13 @@ from rashomon.harness.systems.compose.format import Project, as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.text import join_names
+from rashomon.secrets.names import can_be_secret, is_secret_name
+from rashomon.secrets.redact import learn_secrets
+from rashomon.secrets.set_up import PROSE_KEYS, learn_data, names_variables
+from rashomon.secrets.text import HIDDEN
 
 _SCRIPT_KEYS = ("setup", "prepare", "run", "kinds", "assemble", "compose", "replicas", "addresses")
 _REQUEST_KEYS = ("session", "run", "request", "body")
-_WITHOUT_SECRETS = ("description", "record_name", "acknowledged", "refused", "missing", "save")
-"""The keys whose values are prose, responses or names. Their words must not be hidden elsewhere."""
 _COMMENT_LINE = re.compile(r"^[ \t]*#(?!!).*\n?", re.MULTILINE)
 
 
@@ -74,26 +76,22 @@ class TestedSystem:
 
 def describe_systems(search: Search) -> tuple[list[TestedSystem], Secrets]:
     """Return the set-up of each system, and the secrets in all of them. This runs their `version` commands."""
-    secrets = Secrets(subject.short_name for subject in search.subjects)
-    # A variable can be set before the line that shows it to be a secret, so everything is read twice.
-    for _ in range(2):
-        files = [_learn_secrets(search, number, secrets) for number in range(len(search.plans))]
+    secrets = Secrets()
+    learn_secrets(names=[subject.short_name for subject in search.subjects])
+    files = [_learn_secrets(search, number, secrets) for number in range(len(search.plans))]
     return [_describe(search, number, files[number], secrets) for number in range(len(search.plans))], secrets
 
 
 def _learn_secrets(search: Search, number: int, secrets: Secrets) -> list[NamedFile]:
     subject = search.subjects[number]
-    secrets.learn_data(subject.entry)
+    learn_data(subject.entry)
     path, system = subject.description_file, subject.system
     if path is None or _is_builtin(search.plans[number]) or not isinstance(system, ExternalSystem):
         return []
-    data = _without(yaml.safe_load(path.read_text("utf-8")), _WITHOUT_SECRETS)
-    secrets.learn_data(data)
-    data.pop("data_paths", None)
+    data = [yaml.safe_load(path.read_text("utf-8")), subject.system_options]
     loaded = search.state.loaded_files.get(number)
     read = [name for name in loaded.digests if name.startswith("./") and name != f"./{path.name}"] if loaded else []
-    text = _as_yaml([data, subject.system_options])
-    files = read_named_files(text, path.parent, system.description.env_file, read, secrets)
+    files = read_named_files(data, path.parent, system.description.env_file, read, secrets)
     return [*files, *(_directories_of_services(system) if isinstance(system, ComposeSystem) else ())]
 
 
@@ -161,21 +159,16 @@ def without_secrets(data: Any, secrets: Secrets, name: str = "") -> Any:
     if names_variables(name):
         return data
     if isinstance(data, dict):
-        inherits = name in _WITHOUT_SECRETS
+        inherits = name in PROSE_KEYS
         return {key: without_secrets(value, secrets, name if inherits else str(key)) for key, value in data.items()}
     if isinstance(data, list):
         return [without_secrets(item, secrets, name) for item in data]
-    if is_secret_name(name) and type(data) in (str, int) and not re.search(r"\$\{?[A-Z]|\{\w+\}", str(data)):
+    is_literal = type(data) in (str, int) and not re.search(r"\$\{?[A-Z]|\{\w+\}", str(data))
+    if is_secret_name(name) and is_literal and can_be_secret(str(data), name):
         return HIDDEN
     if not isinstance(data, str):
         return data
-    return secrets.hide(data) if name in _WITHOUT_SECRETS else secrets.hide_in_script(_COMMENT_LINE.sub("", data))
-
-
-def _without(data: Any, keys: Sequence[str]) -> Any:
-    if isinstance(data, dict):
-        return {key: _without(value, keys) for key, value in data.items() if key not in keys}
-    return [_without(item, keys) for item in data] if isinstance(data, list) else data
+    return secrets.hide(data) if name in PROSE_KEYS else secrets.hide_in_script(_COMMENT_LINE.sub("", data))
 
 
 def _start_lines(data: Mapping[str, Any]) -> str:

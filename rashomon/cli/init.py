@@ -23,6 +23,7 @@ from rashomon.cli.compose.summary import (
 from rashomon.cli.new_system import clients
 from rashomon.cli.new_system.clients import BUILTIN_CLIENTS, BUILTIN_REQUESTS, NewClient
 from rashomon.cli.new_system.examples import client_from_examples, suggest_examples
+from rashomon.cli.new_system.passwords import environment_with, learn_passwords_of_file, origin_of, without_passwords
 from rashomon.cli.new_system.replicas import ComposeSetup, Ports, ReplicaSetup
 from rashomon.cli.new_system.restarts import RestartCheck, check_restarts
 from rashomon.cli.new_system.sql import URL_BY_CLIENT, check_url, client_from_url, is_sql_url
@@ -31,6 +32,7 @@ from rashomon.cli.new_system.templates import HEADING, as_yaml
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.compose.format import Project
+from rashomon.harness.systems.compose.passwords import learn_passwords
 from rashomon.harness.systems.compose.roles import database_of
 from rashomon.harness.systems.start_lines.lines import likely_ports_of_replicas, replica_lines
 from rashomon.harness.systems.start_lines.procfile import has_start_lines
@@ -124,6 +126,7 @@ def init_command(
         check_url(client, is_running=bool(addresses))
     try:
         start = _read_file(compose_file, replicas, is_sql) if compose_file else _prompt_for_setup(script, addresses)
+        start = _with_password_variables(start)
         name = _prompt("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
         if recordings:
@@ -146,6 +149,14 @@ def init_command(
     if client == "http" and not start.system and (advice := suggest_examples(start, (compose_file or Path()).parent)):
         new_client.remarks.append(advice)
     _write_system(name, start, new_client)
+
+
+def _with_password_variables(start: ReplicaSetup) -> ReplicaSetup:
+    """Replace the passwords of the start commands by variables, which are set until the command ends."""
+    start = without_passwords(start)
+    unset = [name for name, password in start.passwords.items() if os.environ.get(name) != password]
+    click.get_current_context().with_resource(environment_with(start.passwords))
+    return start._replace(unset_variables=unset)
 
 
 def _init_from_examples(start: ReplicaSetup, name: str, port: int | None, examples: Path, program: str) -> None:
@@ -212,13 +223,24 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
     measured = ["Measured:", *rows] if rows else []
     compose = start.compose
     warnings = warnings_about(compose.project, compose.guess, compose.replicas) if compose else ()
-    for sentence in (*client.remarks, *measured, *restarts.sentences, *warnings, *client.missing):
+    exports = [
+        f"Before a run, set the environment variable {variable} to {origin_of(start.passwords[variable], start)}."
+        for variable in start.unset_variables
+    ]
+    for sentence in (
+        *client.remarks,
+        *map(visible, exports),
+        *measured,
+        *restarts.sentences,
+        *warnings,
+        *client.missing,
+    ):
         click.echo(sentence)
     if client.missing:
         click.echo(f"wrote {', '.join(texts)}, which are not ready for a run; after the changes above:")
     else:
         click.echo(f"wrote {', '.join(texts)}; next:")
-    for variable in client.unset_variables:
+    for variable in (*start.unset_variables, *client.unset_variables):
         click.echo(f"  export {variable}=...")
     if is_tried and not client.missing:
         click.echo(f"  rashomon explore {name}.yaml       # search for bugs")
@@ -311,7 +333,10 @@ def _last_number(text: str) -> int | None:
 
 
 def _read_file(path: Path, replicas: str | None, is_sql: bool) -> ReplicaSetup:
-    return setup_from_start_lines(path) if has_start_lines(path) else _read_compose_file(path, replicas, is_sql)
+    if not has_start_lines(path):
+        return _read_compose_file(path, replicas, is_sql)
+    learn_passwords_of_file(path)
+    return setup_from_start_lines(path)
 
 
 # Compose files
@@ -320,6 +345,7 @@ def _read_file(path: Path, replicas: str | None, is_sql: bool) -> ReplicaSetup:
 def _read_compose_file(path: Path, replicas: str | None, is_sql: bool) -> ReplicaSetup:
     """Print the roles of the services in a compose file, and choose the replicas. Raises `BadInput`."""
     project = Project(path, _split(replicas or ""))
+    learn_passwords(project)
     guess = Guess(project.services.values())
     click.echo("\n".join([f"Guessed from {path}:", *describe_services(guess)]))
     default = ",".join(service.name for service in (guess.sql_replicas if is_sql else guess.replicas))

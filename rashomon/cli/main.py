@@ -24,11 +24,11 @@ import click
 
 from rashomon.cli.options import signals_interrupt
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.database_url import hide_passwords
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED, EXIT_RUN_FAILED, NOTICES, RashomonError
 from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.values import visible
 from rashomon.node.registry import renamed, unknown_name
+from rashomon.secrets.redact import redact_input
 
 COMMANDS: Mapping[str, tuple[str, str]] = {
     "demo": ("demo:demo_command", "Show how asynchronous replication loses a write that Paxos keeps."),
@@ -155,12 +155,12 @@ class _NoticePrinter(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         with suppress(OSError):  # a closed terminal must not end a run
-            print(f"  {visible(hide_passwords(' '.join(record.getMessage().split())))}", flush=True)
+            print(f"  {visible(redact_input(' '.join(record.getMessage().split())))}", flush=True)
 
 
 def _fail(sentence: str, code: int) -> NoReturn:
     # The message may quote an untrusted file, whose control characters must not reach the terminal.
-    click.echo(f"rashomon: {visible(hide_passwords(' '.join(sentence.splitlines())))}", err=True)
+    click.echo(f"rashomon: {visible(redact_input(' '.join(sentence.splitlines())))}", err=True)
     sys.exit(code)
 
 

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from rashomon.examples.administration import is_administration
 from rashomon.examples.candidates import lacks_value, may_be_operation, mentions_cas, method_of_command
 from rashomon.examples.command_servers import borrow_server, has_server, join_arguments, with_one_server
+from rashomon.examples.credentials import is_credential_name
 from rashomon.examples.curl import (
     ASSIGNMENT,
     MAX_COMMANDS,
@@ -26,11 +27,9 @@ from rashomon.examples.curl import (
 )
 from rashomon.examples.curl_options import MAX_COMMAND_LENGTH, LeftOut
 from rashomon.examples.example import ARGUMENT, CommandExample
-from rashomon.examples.short_options import passwords_in_short_options
-from rashomon.examples.vocabulary import CREDENTIAL
 from rashomon.harness.pasted_text import as_typed, split_prompt, without_list_mark
 from rashomon.harness.systems.executables.command_operations import split_command
-from rashomon.secrets.redact import PASSWORD_IN_URL
+from rashomon.secrets.command_lines import places_in_arguments, places_in_script
 
 _OMITTED_STARTERS = ("sudo", "env", "go", "cargo")
 """The programs that a labelled line loses before the name of the client. Any other program is started."""
@@ -50,9 +49,6 @@ _VARIABLE = re.compile(r"(?!PATH=|HOME=|LD_)[A-Z_][A-Z\d_]*=(?:[^/$]|(?<=:)//)*"
 _UNNAMED_BUILD = re.compile(r"\b(?:cargo run(?: --release| -[rq]| --quiet)* --|go run (?:\.|main\.go)) ")
 """Matches the start of a project's only program, which is the client if an operation follows."""
 _CONTAINER = re.compile(r"(?:docker|podman).* (?:exec|run)(?: (?:-[euw] \S+|-\S+))* ([\w.-]+)")
-_LOGIN = re.compile(r"[\w.@-]+:(?!//|\d{2,5}(?:[/,]|$)).+")
-"""Matches `user:password`, but no address, which another program may take after `-u`."""
-_AUTHORIZATION = re.compile(r"\b(?:Bearer|Authorization: *Basic) +([\w.~+/=-]+)$")
 _UNIX_SOCKET = re.compile(r"(?:^|=)unixs?:|\.sock(?:et)?$")
 _OPTIONAL_ARGUMENT = re.compile(r"\[[A-Za-z-][\w .=|<>-]*\](?:\.\.\.)?")
 
@@ -182,7 +178,7 @@ class CommandReader:
         find_credentials(text, self.values, self.found.credentials)
         text = expand(text[:comment].rstrip(), self.values)
         words = ARGUMENT.findall(text)
-        if len(words) > 1 and CREDENTIAL.fullmatch(words[0]):  # as in `AUTH user password`
+        if len(words) > 1 and is_credential_name(words[0]):  # as in `AUTH user password`
             self._add_credential(number, words[0], words[-1].strip("'\";"))
         return text
 
@@ -281,11 +277,7 @@ class CommandReader:
     def _example_of(self, number: int, call: _Call, program: Sequence[str]) -> CommandExample:
         """Return a call with placeholders for its server. Raises `LeftOut`."""
         words = [*call.variables, *call.arguments]
-        passwords = list(passwords_in_short_options(program[-1], call.arguments))
-        # In `-pMySecret database`, the password is not the name of an option.
-        self._find_named_credentials(number, [word[:2] if word[2:] in passwords else word for word in words])
-        for password in passwords:
-            self._add_credential(number, "password", password)
+        self._find_credentials(number, [*call.variables, program[-1], *call.arguments])
         if any(map(_UNIX_SOCKET.search, words)):
             raise LeftOut("it names a Unix socket, which may lead to your own server")
         variables = with_one_server(call.variables, self._is_own_host)
@@ -330,27 +322,17 @@ class CommandReader:
             self._session = example
         self._has_later_call = self._session is not example and may_be_operation(example.path)
 
-    def _find_named_credentials(self, number: int, words: Sequence[str]) -> None:
-        for word, following in zip(words, [*words[1:], ""], strict=True) if words else ():
-            name, equals, value = word.lstrip("-").partition("=")
-            if not equals and word.startswith("-") and not (following.startswith("-") or name.startswith("no-")):
-                value = following
-            if CREDENTIAL.search(name) and value and " " not in name:
-                self._add_credential(number, name, value)
-            elif (name == "user" and ":" in value) or (name == "u" and _LOGIN.fullmatch(value)):
-                self._add_credential(number, "password", value.partition(":")[2])
-            elif equals and " " in value:  # as in "host=localhost password=..."
-                self._find_named_credentials(number, value.split()[1:])
-            for password in PASSWORD_IN_URL.findall(word):
-                self._add_credential(number, "password", password)
-            for token in _AUTHORIZATION.findall(word):
-                self._add_credential(number, "token", token)
+    def _find_credentials(self, number: int, words: Sequence[str]) -> None:
+        places = [place for _, place in places_in_arguments(words)]
+        for place in [*places, *(place for word in words for place in places_in_script(word))]:
+            # An exported variable such as PGPASSWORD would also reach the start lines.
+            is_assignment = place.name.isupper() and f"{place.name}={place.value}" in words
+            if place.is_literal and is_credential_name(place.name):
+                self._add_credential(number, "password" if is_assignment else place.name, place.value)
 
     def _add_credential(self, number: int, name: str, value: str) -> None:
-        if "{key}" in value or "{value}" in value:
-            return
-        if not self.found.credentials.add(name.upper(), value, f"the value of `{name}` in line {number}"):
-            self.found.remarks.append(f"line {number}: `{name}` is too short to be redacted")
+        if "{key}" not in value and "{value}" not in value:
+            self.found.credentials.add(name.upper(), value, f"the value of `{name}` in line {number}")
 
 
 def _begins_with_verb(text: str) -> bool:

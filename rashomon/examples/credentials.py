@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
-from rashomon.secrets.redact import MIN_SECRET_LENGTH, is_secret_name
+from rashomon.secrets.names import can_be_secret, is_any_key_name, is_secret_name
 
 
 @dataclass
@@ -27,31 +27,27 @@ class Credential:
     def pattern(self) -> re.Pattern[str]:
         """Matches the credential in a request of a description."""
         spellings = (escape_variables(self.value), quote(self.value, ""))
-        return re.compile(rf"(?:(?<!\w)|(?<=\s-[A-Za-z]))({'|'.join(map(re.escape, spellings))})(?!\w)")
+        return re.compile(rf"(?:(?<![\w{{$])|(?<=\s-[A-Za-z]))({'|'.join(map(re.escape, spellings))})(?!\w)")
 
 
 @dataclass
 class Credentials:
     known: list[Credential] = field(default_factory=list)
 
-    def add(self, name: str, value: str, origin: str) -> bool:
-        """Note a credential, with a name for its variable. Return False if it is too short to be told from other text."""
-        if any(credential.pattern.search(escape_variables(value)) for credential in self.known):
-            return True
-        if len(value) < MIN_SECRET_LENGTH:
-            return False
+    def add(self, name: str, value: str, origin: str) -> None:
+        """Note a credential, with a name for its variable. A switch such as `auth=true` is none."""
+        if not can_be_secret(value) or any(known.pattern.search(escape_variables(value)) for known in self.known):
+            return
         variable = re.sub(r"\W", "_", name if is_secret_name(name) else f"{name}_TOKEN")
         if any(credential.variable == variable for credential in self.known):
             variable = f"{variable}_TOKEN_{len(self.known) + 1}"
         self.known.append(Credential(variable, value, origin))
-        return True
 
-    def drop_stated(self, lines: Sequence[str]) -> None:
-        """Forget the credentials that some start lines spell out. They belong to the test cluster, and are no secret."""
-        text = escape_variables("\n".join(lines))
-        self.known = [
-            credential for credential in self.known if credential.is_set or not credential.pattern.search(text)
-        ]
+    def share_variables(self, password_by_variable: Mapping[str, str]) -> None:
+        """Use the variables of the start lines for the same passwords, so that the user sets each only once."""
+        variable_by_password = {password: variable for variable, password in password_by_variable.items()}
+        for credential in self.known:
+            credential.variable = variable_by_password.get(credential.value, credential.variable)
 
     def as_variables(self, operation: dict[str, Any], *, is_command: bool = False) -> dict[str, Any]:
         """Return an operation that sends a variable in place of each credential."""
@@ -73,6 +69,11 @@ class Credentials:
         for credential in self.known if isinstance(part, str) else ():
             part = credential.pattern.sub(f"${credential.variable}", part)
         return part
+
+
+def is_credential_name(name: str) -> bool:
+    """Return whether a name in an example marks a secret. There, `$KEY` and `start_key` are keys of the store."""
+    return is_secret_name(name) and not is_any_key_name(name)
 
 
 def escape_variables(text: str) -> str:

@@ -11,10 +11,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from rashomon.examples.administration import is_administration, is_deletion
-from rashomon.examples.credentials import Credentials
+from rashomon.examples.credentials import Credentials, is_credential_name
 from rashomon.examples.curl_options import MAX_COMMAND_LENGTH, CurlCommand, LeftOut
 from rashomon.examples.example import Example
-from rashomon.examples.vocabulary import CREDENTIAL
 from rashomon.harness.pasted_text import as_typed
 
 MAX_COMMANDS = 500
@@ -108,11 +107,7 @@ def find_credentials(command: str, variables: dict[str, str], credentials: Crede
     """Note the variables of a command that hold credentials. Only these are taken from the environment."""
     for plain, in_braces, default in _VARIABLE.findall(command):
         name = plain or in_braces
-        if (
-            name != "PWD"
-            and CREDENTIAL.search(name)
-            and (value := os.environ.get(name) or variables.get(name) or default)
-        ):
+        if is_credential_name(name) and (value := os.environ.get(name) or variables.get(name) or default):
             variables[name] = value
             credentials.add(name, value, f"the value of ${name} in the examples")
 

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import quote, unquote
 
-from rashomon.examples.credentials import Credentials
+from rashomon.examples.credentials import Credentials, is_credential_name
 from rashomon.examples.example import Example
-from rashomon.examples.vocabulary import CREDENTIAL
 from rashomon.harness.text import shorten
+from rashomon.secrets.names import can_be_secret
 
 MAX_COMMAND_LENGTH = 4000
 _URL = re.compile(
@@ -185,14 +185,13 @@ class CurlCommand:
                 self.remarks.append("the header Host is ignored")
             if not text or name in _UNSENT_HEADERS:
                 continue
-            if not CREDENTIAL.search(name):
+            if not is_credential_name(name):
                 headers[name] = self._filled(_PLACEHOLDER, self._filled(_SUBSTITUTION, text))
             elif self._has_value(name, text):
                 headers[name] = text
                 variable = "API_TOKEN" if name == "Authorization" else name.upper()
                 token = re.sub(r"^[A-Z]\w+ ", "", text)
-                if not self._credentials.add(variable, token, f"the credential in line {self._line}"):
-                    self._add_credential(variable, text, f"the whole value of {name}")
+                self._add_credential(variable, token, "the credential")
         if login and self._has_value("Authorization", login):
             token = base64.b64encode(login.encode()).decode()
             headers["Authorization"] = f"Basic {token}"
@@ -230,12 +229,12 @@ class CurlCommand:
     def _find_named_credentials(self, *texts: str) -> None:
         for match in (match for text in texts for match in _NAMED_VALUE.finditer(text)):
             name = match[1] or match[3]
-            if CREDENTIAL.search(name):
-                self._add_credential(name.upper(), match[4] or unquote(match[2]), f"the value of `{name}`")
+            value = match[4] or unquote(match[2])
+            if is_credential_name(name) and can_be_secret(value, name):
+                self._add_credential(name.upper(), value, f"the value of `{name}`")
 
     def _add_credential(self, variable: str, value: str, origin: str) -> None:
-        if not self._credentials.add(variable, value, f"{origin} in line {self._line}"):
-            self.remarks.append("a credential is too short to be redacted, and may appear in the description")
+        self._credentials.add(variable, value, f"{origin} in line {self._line}")
 
 
 def _options(words: list[str]) -> Iterator[tuple[str, str]]:

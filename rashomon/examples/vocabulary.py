@@ -24,11 +24,6 @@ CLUSTER_PARTS = re.compile(
 """Matches the words of a path under which only a GET is harmless."""
 COMMAND_FIELDS = ("op", "operation", "action", "cmd", "command", "method", "type")
 """The fields and options whose value may be a verb."""
-CREDENTIAL = re.compile(
-    r"(?i)auth(?!or(?!iz))|cookie|token|jwt|pass(w|phrase|$)|._pwd|^pwd?$|secret|cred(ential|s$)"
-    r"|(api|access|admin|master)[-_]?key"
-)
-"""Matches the name of a header, a parameter or a variable with a credential."""
 
 # ---- Against false alarms. An experiment may be too short to show what these words ask for.
 

@@ -98,11 +98,6 @@ _FREE_TEXT_PARAMETER = re.compile(rf"[?&](?:{'|'.join(_SECRET_NAMES)}|user|optio
 """The start of a query parameter whose value may contain `@`."""
 _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]|[\w.%~-]*)(?::([0-9]{0,5}))?")
 _HOST_WITH_PORT = re.compile(r"(?:\[[^]]*\]|[^:/]+):[0-9]+")
-_CREDENTIALS = re.compile(r"(\b[a-z][\w+]*:/+[^\s/:\[]*:)(?!(?:\d+|PORT)\b[^\s@]*\s)(?:(?!\s\S*://).)*@", re.IGNORECASE)
-"""A URL up to the end of its password, which may contain spaces, but ends before the next URL. A port is not mistaken
-for a password.
-"""
-_SECRET_PARAMETER = re.compile(rf"([?&; ](?:{'|'.join(_SECRET_NAMES)})=)\S+", re.IGNORECASE)
 _SERVER_SCHEME = re.compile(rf"\b(?:{'|'.join(_SCHEMES)})(?:\+\w+)?://", re.IGNORECASE)
 _PASSWORD_IN_FILE = re.compile(rf"{_SERVER_SCHEME.pattern}[^\s/:]*:((?:(?!://)\S)*@)", re.IGNORECASE)
 
@@ -178,11 +173,6 @@ def short_url(name: str) -> str:
     except BadInput:
         return "an invalid database URL"
     return str(replace(url, parameters={}, database=Path(url.database).name))
-
-
-def hide_passwords(text: str) -> str:
-    """Replace the password of every URL in a message with `***`."""
-    return _CREDENTIALS.sub(r"\1***@", _SECRET_PARAMETER.sub(r"\1***", text))
 
 
 def password_spans(text: str) -> list[range]:

@@ -12,9 +12,10 @@ import yaml
 from pydantic import BaseModel, ValidationError
 from pydantic_core import InitErrorDetails, PydanticCustomError
 
-from rashomon.harness.database_url import hide_passwords, mentions_database_url, password_spans
+from rashomon.harness.database_url import mentions_database_url, password_spans
 from rashomon.harness.errors import BadInput
 from rashomon.node.registry import UnknownName, renamed, unknown_name
+from rashomon.secrets.redact import redact_input
 
 _MAX_REPEATED_VALUES = 10_000
 """The maximum number of values that YAML aliases (`*name`) may add. A few nested aliases could otherwise exhaust memory."""
@@ -46,7 +47,7 @@ class DocumentError(BadInput):
     """An error in a YAML file, printed as `campaigns/x.yaml:7: problem`. `line` is None if the line is unknown."""
 
     def __init__(self, path: Path, line: int | None, problem: Problem) -> None:
-        if (hidden := hide_passwords(str(problem))) != str(problem):
+        if (hidden := redact_input(str(problem))) != str(problem):
             problem = hidden
         super().__init__(path, line, problem)
         self.path, self.line, self.problem = path, line, problem
@@ -221,7 +222,7 @@ def read_document(
         return kind(path, re.sub(r"\r\n?", "\n", data.decode("utf-8")), number_keys, max_items)
     except FileNotFoundError:
         # The path may be a database URL that was given instead of a campaign.
-        raise BadInput(f"{hide_passwords(str(path))}: there is no such file") from None
+        raise BadInput(f"{redact_input(str(path))}: there is no such file") from None
     except IsADirectoryError as error:
         raise BadInput(f"{path}: is a directory, not a YAML file") from error
     except UnicodeDecodeError as error:
@@ -262,7 +263,7 @@ def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, Ke
     is_quoted = isinstance(given, str) and re.fullmatch(r"[+-]?\d+(\.\d+)?|true|false", given)
     if is_quoted and first["type"] in ("int_type", "float_type", "bool_type"):
         message += ": remove the quotes"
-    return f"{name} {hide_passwords(repr(given)):.60}: {message[0].lower()}{message[1:]}", key_path
+    return f"{name} {redact_input(repr(given)):.60}: {message[0].lower()}{message[1:]}", key_path
 
 
 def _keys_at(model: type[BaseModel], key_path: KeyPath) -> Iterator[str]:

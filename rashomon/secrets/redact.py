@@ -1,69 +1,157 @@
-"""Keeps passwords and tokens from the user's environment and from logins out of reports and run directories.
+"""Holds the secrets that this process knows, and hides them in messages, logs and copies of files.
 
-Programs under test and their clients inherit the whole environment, and may print a secret in a log or an error
-message.
+The secrets come from the environment, which programs under test inherit, from the set-up of a system, and from logins.
 """
 
 from __future__ import annotations
 
-import html
-import json
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import threading
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from functools import cache
 from pathlib import Path
-from typing import BinaryIO
-from urllib.parse import quote, quote_plus
+from typing import BinaryIO, NamedTuple
 
-_SECRET_NAME = re.compile(r"passw|passphrase|secret|token|credential|(key|_pwd)$", re.IGNORECASE)
-PASSWORD_IN_URL = re.compile(r"://[^/\s:@]*:([^/\s@]+)@")
-MIN_SECRET_LENGTH = 6
-"""Shorter secrets are not redacted, because they are often ordinary words or numbers that a log contains anyway."""
-_added_variables: set[tuple[str, str]] = set()
-_learned_by_start: dict[str, set[str]] = {}
-"""The secrets from responses, by their first characters. There can be thousands, too many for a regular expression."""
+from rashomon.secrets.known import MIN_SECRET_LENGTH, KnownSecrets, spellings
+from rashomon.secrets.names import can_be_secret, is_secret_name
+from rashomon.secrets.text import HIDDEN, hide_spans, places_in_text
+
+_MALFORMED_URL = re.compile(
+    r"(\b[a-z][\w+]*:/+[^\s/:\[]*:)(?!(?:\d+|PORT)\b[^\s@]*\s)(?:(?!\s\S*://).)*@", re.IGNORECASE
+)
+"""A URL up to the end of its password, which may contain spaces, but ends before the next URL. A port is not mistaken
+for a password.
+"""
+_MALFORMED_PARAMETER = re.compile(r"(?<=[?&; ])(\w+)=(\S+)")
 
 
-def also_redact(variables: Iterable[tuple[str, str]]) -> None:
-    """From now on, treat these names and values as if they were in this process's environment."""
-    _added_variables.update(variables)
-    reread_environment()
+class _Knowledge:
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+        self.stated = KnownSecrets()
+        """The secrets of set-ups."""
+        self.variables: set[str] = set()
+        """The names of the variables that a set-up uses as secrets."""
+        self.with_environment: KnownSecrets | None = None
+        self.issued_by_start: dict[str, set[str]] = {}
+        """The secrets from responses, by their first characters. There can be thousands, too many for one pattern."""
+
+
+_knowledge = _Knowledge()
+
+
+class LearnedSecrets(NamedTuple):
+    """What another process needs to hide the same secrets."""
+
+    stated: KnownSecrets
+    issued: list[str]
+
+
+def known_secrets() -> KnownSecrets:
+    """Return the secrets of the environment and of the set-ups that this process has read."""
+    with _knowledge.lock:
+        if _knowledge.with_environment is None:
+            _knowledge.with_environment = _knowledge.stated.plus(_secrets_of_variables(os.environ.items()))
+        return _knowledge.with_environment
 
 
 def reread_environment() -> None:
     """Also redact the variables that were set since the environment was last read, for example by a fixture of a test."""
-    _secrets.cache_clear()
+    learn_secrets()
 
 
-def learn_secrets(secrets: Iterable[str]) -> None:
-    """From now on, also redact these tokens and cookies, which a system has issued."""
-    learn_spellings(_spellings(secrets))
+def learn_secrets(values: Iterable[str] = (), names: Iterable[str] = ()) -> None:
+    """From now on, also redact these secrets, which the user has chosen. See `KnownSecrets` for the `names`."""
+    more = KnownSecrets().plus(values, names)
+    with _knowledge.lock:
+        _knowledge.stated = _knowledge.stated.plus(more.values, more.names)
+        _knowledge.with_environment = None
 
 
-def learned_spellings() -> list[str]:
-    """Return what another process has to pass to `learn_spellings`, to redact the secrets that this one has learned."""
-    return [secret for secrets in [*_learned_by_start.values()] for secret in [*secrets]]
+def learn_variable_names(names: Iterable[str]) -> None:
+    """From now on, treat the variables with these names as secrets."""
+    _knowledge.variables.update(names)
+    reread_environment()
 
 
-def learn_spellings(spellings: Iterable[str]) -> None:
-    for secret in spellings:
-        _learned_by_start.setdefault(secret[:MIN_SECRET_LENGTH], set()).add(secret)
+def also_redact(variables: Iterable[tuple[str, str]]) -> None:
+    """From now on, treat these names and values as if they were in this process's environment."""
+    learn_secrets(_secrets_of_variables(variables))
 
 
-def is_secret_name(name: str) -> bool:
-    return _SECRET_NAME.search(name) is not None
+def learn_issued(secrets: Iterable[str]) -> None:
+    """From now on, also redact these tokens and cookies, which a system has issued, unless they are short."""
+    _add_issued(spellings(secrets))
 
 
-def redact(text: str, replacement: Callable[[str], str] = lambda _: "***") -> str:
-    """Replace each password and token from this process's environment, and each learned secret, with `***`."""
-    starts = (text[index : index + MIN_SECRET_LENGTH] for index in range(len(text) if _learned_by_start else 0))
-    # The sets are copied, because another thread may be adding a secret.
-    learned = [secret for start in {*filter(_learned_by_start.get, starts)} for secret in [*_learned_by_start[start]]]
-    for secret in sorted(learned, key=lambda secret: (-len(secret), secret)):
+def learned_secrets() -> LearnedSecrets:
+    issued = [secret for secrets in [*_knowledge.issued_by_start.values()] for secret in [*secrets]]
+    return LearnedSecrets(_knowledge.stated, issued)
+
+
+def learn_from_other_process(learned: LearnedSecrets) -> None:
+    learn_secrets(learned.stated.values, learned.stated.names)
+    _add_issued(learned.issued)
+
+
+def _add_issued(secrets: Iterable[str]) -> None:
+    for secret in secrets:
+        _knowledge.issued_by_start.setdefault(secret[:MIN_SECRET_LENGTH], set()).add(secret)
+
+
+def _secrets_of_variables(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Yield the values of the variables that are named like secrets, and the secrets within other values, such as URLs."""
+    for name, value in variables:
+        meaning = "password" if name in _knowledge.variables else name.upper()
+        if is_secret_name(meaning) and can_be_secret(value, meaning):
+            yield value
+        yield from (place.value for place in places_in_text(value) if place.is_literal)
+
+
+def redact(text: str) -> str:
+    """Replace the known secrets with `***`, and any value in the place of a secret, as in `password=VALUE`."""
+    places = [(place.start, place.end) for place in places_in_text(text) if place.is_literal]
+    return hide_spans(text, [*places, *_known_spans(text)])
+
+
+def redact_known(text: str) -> str:
+    """Replace only the known secrets with `***`. This suits source code, in which `token = read()` is no secret."""
+    return hide_spans(text, _known_spans(text))
+
+
+def redact_input(text: str) -> str:
+    """Redact a message that quotes the user's input, in which a password may be malformed or cut off."""
+    text = _MALFORMED_PARAMETER.sub(lambda match: f"{match[1]}={HIDDEN}" if _is_secret(match) else match[0], text)
+    text = redact(_MALFORMED_URL.sub(rf"\1{HIDDEN}@", text))
+    return hide_spans(text, known_secrets().fragments(text))
+
+
+def _is_secret(parameter: re.Match[str]) -> bool:
+    return is_secret_name(parameter[1]) and can_be_secret(parameter[2].rstrip(",.;`"), parameter[1])
+
+
+def replace_known(text: str, replacement: Callable[[str], str]) -> str:
+    """Replace the known secrets in data that is compared or parsed. Short ones stay, because data has them by chance."""
+    for secret in sorted(_issued_like(text), key=lambda secret: (-len(secret), secret)):
         text = text.replace(secret, replacement(secret))
-    return _secrets().sub(lambda match: replacement(match[0]), text)
+    return known_secrets().long_pattern.sub(lambda match: replacement(match[0]), text)
+
+
+def _known_spans(text: str) -> Iterator[tuple[int, int]]:
+    yield from known_secrets().spans(text)
+    for secret in _issued_like(text):
+        start = -1
+        while (start := text.find(secret, start + 1)) >= 0:
+            yield start, start + len(secret)
+
+
+def _issued_like(text: str) -> list[str]:
+    """Return the issued secrets whose beginning is in a text."""
+    issued = _knowledge.issued_by_start
+    starts = (text[index : index + MIN_SECRET_LENGTH] for index in range(len(text) if issued else 0))
+    # The sets are copied, because another thread may be adding a secret.
+    return [secret for start in {*filter(issued.get, starts)} for secret in [*issued[start]]]
 
 
 def redact_for_processes(processes: Iterable[int], text: str) -> str:
@@ -74,12 +162,12 @@ def redact_for_processes(processes: Iterable[int], text: str) -> str:
     for process in processes:
         with suppress(OSError):  # the process has exited, or belongs to another user
             entries = Path(f"/proc/{process}/environ").read_bytes().decode("utf-8", "surrogateescape").split("\0")
-            text = _secrets_in([entry.partition("=")[::2] for entry in entries]).sub("***", text)
+            also_redact(entry.partition("=")[::2] for entry in entries)
     return redact(text)
 
 
 def copy_redacted(source: Path, target: Path, max_bytes: int | None = None) -> None:
-    """Copy a log, replacing the secrets that this process's environment contains. Raises `OSError`.
+    """Copy a log, without its secrets. Raises `OSError`.
 
     The copy ends where the log ended at first, because a program can write faster than its log is redacted. Of a log with more
     than `max_bytes`, only the beginning and the end are copied.
@@ -109,55 +197,6 @@ def _lines_until(log: BinaryIO, size: int) -> Iterator[bytes]:
 
 def redact_file(path: Path) -> None:
     """Replace the secrets in a log that have been learned since it was written."""
-    if _learned_by_start:
-        with suppress(OSError):
-            copy_redacted(path, copy := path.with_suffix(".redacted"))
-            copy.replace(path)
-
-
-@cache
-def _secrets() -> re.Pattern[str]:
-    return _secrets_in([*os.environ.items(), *_added_variables])
-
-
-def _secrets_in(variables: Sequence[tuple[str, str]]) -> re.Pattern[str]:
-    return pattern_of_secrets(secret_values(variables))
-
-
-def secret_values(variables: Sequence[tuple[str, str]]) -> set[str]:
-    """Return the values of the variables that are named like secrets, and the passwords in URLs."""
-    secrets = {value for name, value in variables if _SECRET_NAME.search(name)}
-    secrets.update(password for _, value in variables for password in PASSWORD_IN_URL.findall(value))
-    return secrets
-
-
-def pattern_of_secrets(secrets: Iterable[str]) -> re.Pattern[str]:
-    """Return a pattern that matches each spelling of the secrets."""
-    patterns = map(re.escape, sorted(_spellings(secrets), key=len, reverse=True))
-    return re.compile("|".join(patterns) or "(?!)")  # (?!) never matches
-
-
-def _spellings(secrets: Iterable[str]) -> set[str]:
-    """Return the secrets that are long enough, also as a URL, a form, a quoted string and a binary column would encode them."""
-    return {
-        spelling
-        for secret in secrets
-        if len(secret) >= MIN_SECRET_LENGTH
-        for data in [secret.encode("utf-8", "replace")]
-        for spelling in (secret, quote(data, ""), quote_plus(data), *_escaped(secret, data), data.hex())
-    }
-
-
-def _escaped(secret: str, data: bytes) -> Iterator[str]:
-    """Yield a secret as it appears within a string of JSON, XML, SQL or Python. `data` is its UTF-8."""
-    yield json.dumps(secret)[1:-1]
-    yield json.dumps(secret, ensure_ascii=False)[1:-1]
-    yield html.escape(secret)
-    yield html.escape(secret, quote=False)
-    yield secret.replace("'", "''")
-    yield repr(secret)[1:-1]
-    yield repr(data)[2:-1]
-    # Python escapes an apostrophe only in a string that also has a double quote.
-    yield repr('"' + secret)[2:-1]
-    yield repr(b'"' + data)[3:-1]
-    yield repr(json.dumps(secret))[2:-2]
+    with suppress(OSError):
+        copy_redacted(path, copy := path.with_suffix(".redacted"))
+        copy.replace(path)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import ast
+import os
 import re
 import textwrap
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from inline_snapshot import snapshot
@@ -16,6 +18,7 @@ from rashomon.harness.errors import EXIT_BAD_INPUT
 from rashomon.harness.systems.compose.file import preview_compose_file
 from rashomon.harness.systems.compose.format import ComposeService, Project
 from rashomon.harness.systems.compose.roles import Role, database_of
+from rashomon.harness.systems.external_loader import load_external_system
 from tests.cli.test_init import init, written
 from tests.support.tiers import first_is_fast
 
@@ -424,7 +427,8 @@ def constant(name: str) -> Any:
     drivers = ("redis", "psycopg", "pymongo", "pymysql", "nats", "kazoo", "tarantool")
     kept = [node for node in module.body[: end + 1] if not ast.unparse(node).partition(" ")[2].startswith(drivers)]
     names: dict[str, Any] = {"__file__": "store_client.py"}
-    exec(compile(ast.Module(kept, []), "store_client.py", "exec"), names)
+    with patch.dict(os.environ, load_external_system("store.yaml")().client_variables):
+        exec(compile(ast.Module(kept, []), "store_client.py", "exec"), names)
     return names[name]
 
 

@@ -11,9 +11,9 @@ from rashomon.cli.init import init_command
 from rashomon.examples.forms import StoreForms
 from rashomon.examples.labels import has_labels, read_labelled, remarks_on_ignored_labels
 from rashomon.examples.lines import LabelledLines
-from rashomon.examples.short_options import passwords_in_short_options
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.http.observed import ObservedResponse
+from rashomon.secrets.command_lines import places_in_arguments
 
 
 def read(text):
@@ -172,8 +172,7 @@ def test_a_password_is_not_taken_for_the_name_of_an_option():
     ],
 )
 def test_a_short_option_may_have_a_password(command, passwords):
-    program, *arguments = command.split()
-    assert list(passwords_in_short_options(program, arguments)) == passwords
+    assert [place.value for _, place in places_in_arguments(command.split()) if place.is_literal] == passwords
 
 
 def test_a_readme_may_have_a_line_that_looks_labelled():

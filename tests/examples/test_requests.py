@@ -168,9 +168,9 @@ def test_the_leader_is_the_replica_that_takes_writes(learn, more, refused, expec
     assert (description["leader_role"], description["http"]["operations"]["role"]) == expected
 
 
-def test_a_token_that_a_start_line_states_needs_no_variable():
+def test_a_token_of_the_start_lines_keeps_its_variable():
     credentials = Credentials()
     credentials.add("API_TOKEN", "made-up-77", "the token")
-    credentials.add("DB_PASSWORD", "made-up-88", "the password")
-    credentials.drop_stated(["store token create -id=made-up-77", "store --name made-up-889"])
-    assert [credential.variable for credential in credentials.known] == ["DB_PASSWORD"]
+    credentials.add("DB_PASSWORD", "pin42", "the password")
+    credentials.share_variables({"RASHOMON_PASSWORD": "made-up-77"})
+    assert [credential.variable for credential in credentials.known] == ["RASHOMON_PASSWORD", "DB_PASSWORD"]

@@ -12,11 +12,6 @@ from rashomon.secrets.redact import copy_redacted, learn_secrets, redact, reread
 from tests.support.har_entries import entry, recording_of, reply
 
 
-@pytest.fixture(autouse=True)
-def no_learned_secrets(monkeypatch):
-    monkeypatch.setattr("rashomon.secrets.redact._learned_by_start", {})
-
-
 @pytest.mark.parametrize(
     ("name", "value", "redacted"),
     [

@@ -14,7 +14,9 @@ import yaml
 
 from rashomon.cli.compose.ports import is_sentinel_file
 from rashomon.harness.systems.compose.format import ComposeService, Project
+from rashomon.harness.systems.compose.passwords import password_by_variable
 from rashomon.harness.systems.compose.roles import database_of
+from rashomon.secrets.redact import known_secrets
 
 _MYSQL = (
     "MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD",
@@ -89,7 +91,7 @@ class Login:
         return self.client in _ACCOUNTS
 
     def as_python(self, project: Project, constant: str = "LOGIN") -> str:
-        """Return the definition of a client's `LOGIN`. A password from a variable or a secret is not copied."""
+        """Return the definition of a client's `LOGIN`. Only a password such as `postgres` is copied."""
         names = {"postgresql": {"database": "dbname"}, "mongodb": {"user": "username"}}.get(self.client, {})
         if self.client == "nats" and not self.user:
             names = {"password": "token"}
@@ -105,6 +107,9 @@ class Login:
     def password_in_python(self, project: Project) -> tuple[str, str]:
         """Return the imports and functions that the client needs to get the password, and the expression that gets it."""
         origin = project.variables.origins.get(self.password) if self.password else None
+        variables = (name for name, password in password_by_variable(project).items() if password == self.password)
+        if origin is None and known_secrets().is_distinctive(self.password) and (variable := next(variables, "")):
+            return "import os\n\n", f"os.environ[{json.dumps(variable)}]"
         if origin is None:
             return "", json.dumps(self.password, ensure_ascii=False)
         if origin.file is None:

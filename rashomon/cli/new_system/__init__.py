@@ -2,6 +2,7 @@
 
 replicas.py    how the replicas are started or found, and a first campaign that suits them
 start_lines.py the replicas and steps of a Procfile
+passwords.py   the variables that replace the passwords of start commands
 clients.py     the client's keys and class, and what the user has to add
 examples.py    the requests that `--examples` learns
 templates.py   the text of the new files

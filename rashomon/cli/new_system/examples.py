@@ -67,7 +67,7 @@ def client_from_examples(
     if program:
         _check_program(program, start)
     found = _find_in_file(path, start, program)
-    found.credentials.drop_stated([line.run for line in start.lines])
+    found.credentials.share_variables(start.passwords)
     learn_secrets(credential.value for credential in found.credentials.known)
     _list(f"Left out of {path}:", found.left_out)
     _list("Not sent as written:", found.remarks)

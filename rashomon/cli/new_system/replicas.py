@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from rashomon.cli.compose.choice import Guess, size_of
@@ -51,6 +52,10 @@ class ReplicaSetup(NamedTuple):
     lines: Sequence[StartLine] = ()
     """The key `start`, if the replicas come from a Procfile."""
     lines_file: Path | None = None
+    passwords: Mapping[str, str] = MappingProxyType({})
+    """The passwords that were typed in the start commands, by the variables that have replaced them."""
+    unset_variables: Sequence[str] = ()
+    """The names of those variables that the user has yet to set."""
 
     @property
     def campaign(self) -> str:

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import math
-import os
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
+from rashomon.cli.new_system.passwords import environment_with
 from rashomon.cli.new_system.templates import as_yaml
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import BadInput
@@ -43,7 +42,7 @@ def check_restarts(path: Path, lines_file: Path, variables: Mapping[str, str]) -
 
     click.echo("Starting the cluster to try clean restarts ...")
     try:
-        with _environment(variables):
+        with environment_with(variables):
             system = load_external_system(str(path.resolve()))
             assert issubclass(system, StartLinesSystem)
             report = try_restarts(system, click.echo)
@@ -58,17 +57,6 @@ def check_restarts(path: Path, lines_file: Path, variables: Mapping[str, str]) -
             text = re.sub(rf"(?m)^{key}:.*\n", "", text)
         path.write_text(text + as_yaml(keys), "utf-8")
     return RestartCheck(list(_measurements(report)), [visible(redact(line)) for line in describe(report, lines_file)])
-
-
-@contextmanager
-def _environment(variables: Mapping[str, str]) -> Iterator[None]:
-    before = dict(os.environ)
-    os.environ.update(variables)
-    try:
-        yield
-    finally:
-        os.environ.clear()
-        os.environ.update(before)
 
 
 def new_keys(report: RestartReport, ready_seconds: float) -> dict[str, Any]:

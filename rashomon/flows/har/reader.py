@@ -20,7 +20,7 @@ from rashomon.flows.har.users import BrowserUser, UserTracker
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.secrets.redact import learn_secrets
+from rashomon.secrets.redact import learn_issued
 
 MAX_FILE_BYTES = 500_000_000
 _DEFAULT_PORTS = (80, 443)
@@ -59,7 +59,7 @@ def read_recording(paths: Sequence[Path], port: int, origins: Sequence[str] = ()
         recording = _read(tuple(map(_version_of, dict.fromkeys(paths))), port, tuple(origins))
     except OSError as error:
         raise BadInput(f"{error.filename}: cannot read the recording ({error.strerror}): check the path") from None
-    learn_secrets(recording.secrets)
+    learn_issued(recording.secrets)
     return recording
 
 

@@ -13,7 +13,7 @@ from rashomon.flows.har.names import looks_random, words_of
 from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.text import shorten
 from rashomon.harness.word_lists import ACCOUNT_CHANGE, LOGIN, LOGOUT, PASSWORD_LOGIN, SESSION_DELETION, SIGNS_OBJECT
-from rashomon.secrets.redact import MIN_SECRET_LENGTH
+from rashomon.secrets.known import MIN_SECRET_LENGTH
 
 _MAX_LENGTH = 120
 _DISPATCHING_NAME = re.compile(

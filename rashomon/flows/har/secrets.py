@@ -29,7 +29,9 @@ from rashomon.flows.har.names import (
 )
 from rashomon.flows.har.routes import is_login, route_of
 from rashomon.harness.systems.http.steps import SECRET_PARAMETER
-from rashomon.secrets.redact import MIN_SECRET_LENGTH, is_secret_name, learn_secrets
+from rashomon.secrets.known import MIN_SECRET_LENGTH
+from rashomon.secrets.names import is_secret_field
+from rashomon.secrets.redact import learn_issued
 
 _JWT = re.compile(r"eyJ(?<![\w-]eyJ)[\w-]++\.[\w-]++\.[\w.-]*[\w-]")
 _LINK = re.compile(r"""[/?][^\s"'<>\\]{12,}""")
@@ -44,7 +46,7 @@ _TYPED_SECRET_WORDS = {"secret", "pin", "otp", "totp", "credential", "credential
 
 def learn_response_secrets(live: LiteralResponse) -> None:
     """From now on, redact the cookies and tokens that a response contains."""
-    learn_secrets(response_secrets(live))
+    learn_issued(response_secrets(live))
 
 
 def response_secrets(response: LiteralResponse) -> set[str]:
@@ -102,7 +104,7 @@ def is_token_name(name: str) -> bool:
     if is_id_name(name):
         return re.search(r"(?i)sess|auth(?!or_?id)|verif|reset|invit|recover", name) is not None
     is_usual = re.search(r"(?i)^(access|refresh)$|auth(orization)?$", name)
-    return bool(is_usual or is_secret_name(name) or CSRF_NAME.search(name) or SECRET_PARAMETER.search(name))
+    return bool(is_usual or is_secret_field(name) or CSRF_NAME.search(name) or SECRET_PARAMETER.search(name))
 
 
 def access_token(fields: Iterable[HttpField]) -> str:
@@ -159,7 +161,7 @@ def _field_secrets(fields: Iterable[HttpField]) -> Iterator[str]:
                     yield password or user
         elif field.name == "query":  # GraphQL with literal arguments
             yield from (
-                value for name, value in re.findall(r'\b(\w+):\s*"([^"]+)"', field.value) if is_secret_name(name)
+                value for name, value in re.findall(r'\b(\w+):\s*"([^"]+)"', field.value) if is_secret_field(name)
             )
         elif field.name in ("key", "data-key", "ticket") or (field.name == "code" and field.place == "query"):
             if is_token(field.value):  # shorter values are ordinary IDs or coupons

@@ -19,7 +19,6 @@ from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campa
 from rashomon.harness.campaign.locate import builtin_campaigns, find_campaign, is_campaign_file
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.clusters.capabilities import assuming_namespaces
-from rashomon.harness.database_url import hide_passwords
 from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput, MissingAbility, RashomonError, RunFailed
 from rashomon.harness.history.values import json_value
 from rashomon.harness.run_result import RunResult
@@ -32,6 +31,7 @@ from rashomon.harness.runs.harness_log import only_to_files
 from rashomon.harness.sources import importable
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.yaml_document import DocumentError, explain
+from rashomon.secrets.redact import redact_input
 
 _log = logging.getLogger(__name__)
 
@@ -162,7 +162,7 @@ def _load_cases(campaign: Campaign, base: Path, overrides: Overrides, only: str 
 
 
 def _quote(argument: object) -> str:
-    return hide_passwords(repr(argument))[:80]
+    return redact_input(repr(argument))[:80]
 
 
 def _builtin_campaign(name: str, path: Path) -> Path:

@@ -6,9 +6,10 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from rashomon.harness.database_url import hide_passwords, is_database_url, short_url
+from rashomon.harness.database_url import is_database_url, short_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import Named, RunSpec
+from rashomon.secrets.redact import redact_input
 
 SHRUNK = " shrunk"
 """The suffix that `rashomon shrink` adds to the name of a case."""
@@ -38,7 +39,7 @@ def matching_cases(cases: Sequence[RunSpec], text: str | None, option: str) -> l
         chosen = [case for case in cases if f"{short_url(text)}, " in case.case]
     if not chosen:
         names = "; ".join(case.case for case in cases)
-        raise BadInput(f"{option} {hide_passwords(repr(text))} matches no case: the cases are {names}")
+        raise BadInput(f"{option} {redact_input(repr(text))} matches no case: the cases are {names}")
     return chosen
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -17,7 +16,7 @@ from rashomon.harness.runs.known_commands import remember_command, remember_data
 from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external_loader import BadDescription, load_external_system
-from rashomon.secrets.redact import redact_file
+from rashomon.secrets.set_up import copy_without_secrets
 
 _REFERENCED_FILE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
 _MAX_COPIED_FILE_BYTES = 1_000_000
@@ -43,7 +42,7 @@ def save_system(spec: RunSpec, directory: Path) -> None:
     """Copy an external system's description and client into a directory. Do nothing for other systems.
 
     Files of up to 1 MB are copied too, if the scripts refer to them and they are in the same directory as the
-    description. Recordings are never copied, because they hold passwords. A Compose file is copied without its passwords.
+    description. Recordings are never copied, because they hold passwords. The copies have `***` for their secrets.
     """
     remember_database(spec.system.name)
     remember_command(spec.system.command)
@@ -57,18 +56,10 @@ def save_system(spec: RunSpec, directory: Path) -> None:
         for file in referenced_files(description)
         if file.parent == description.parent and file.is_file() and file.resolve() not in recordings
     ]
-    text_by_file: dict[Path, str] = {}
-    with suppress(BadDescription):
-        text_by_file = load_external_system(str(description))().redacted_files()
     for file in files_of_system(description) + [
         path for path in referenced if path.stat().st_size <= _MAX_COPIED_FILE_BYTES
     ]:
-        if file.resolve() in text_by_file:
-            (directory / file.name).write_text(text_by_file[file.resolve()], "utf-8")
-        else:
-            shutil.copy(file, directory)
-        if recordings:  # a Compose file may set the password of a recorded login
-            redact_file(directory / file.name)
+        copy_without_secrets(file, directory / file.name)
 
 
 def make_run_directory(results: Path, spec: RunSpec) -> Path:

@@ -9,9 +9,16 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
 
+from rashomon.secrets.redact import redact
+
 _LOGGERS = [logging.getLogger(name) for name in ("rashomon.harness", "rashomon.faults", "rashomon.flows")]
 _current_handler: ContextVar[logging.Handler | None] = ContextVar("current_handler", default=None)
 _handlers_lock = threading.Lock()
+
+
+class _RedactingFormatter(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        return redact(super().format(record))
 
 
 class _SharedSetting:
@@ -84,7 +91,7 @@ def logging_to(path: Path) -> Iterator[None]:
     the run starts must execute in a copy of that context (`contextvars.copy_context`) if it logs.
     """
     handler = _QuietHandler(path, encoding="utf-8")
-    handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+    handler.setFormatter(_RedactingFormatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
     handler.addFilter(lambda record: _current_handler.get() is handler)
     token = _current_handler.set(handler)
     for logger in _LOGGERS:

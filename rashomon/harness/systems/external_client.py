@@ -25,7 +25,7 @@ from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
-from rashomon.secrets.redact import learn_secrets, redact
+from rashomon.secrets.redact import learn_issued, redact
 
 _GRACE_SECONDS = 0.2
 _TIMEOUT_FACTOR = 1.5
@@ -205,7 +205,7 @@ def parse_response(line: bytes) -> dict[str, Any]:
     response: dict[str, Any] = json.loads(line.decode())
     if len(response) == 1 and "ok" in response:
         return response
-    learn_secrets(response.pop("secrets", ()))
+    learn_issued(response.pop("secrets", ()))
     return {
         key: value if key in ("ok", NEW_RESPONSE, SERVER_ROLE) else redact(value)[:_MAX_ERROR_LENGTH]
         for key, value in response.items()

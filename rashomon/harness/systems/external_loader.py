@@ -34,6 +34,7 @@ from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.systems.system import SystemOptions
 from rashomon.harness.yaml_document import Document, DocumentError, explain, read_document
 from rashomon.node.registry import UnknownName
+from rashomon.secrets.set_up import learn_description
 
 _log = logging.getLogger(__name__)
 
@@ -149,6 +150,8 @@ def _options_model(description: Description, document: Document) -> type[SystemO
 @lru_cache(maxsize=64)
 def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     document = _read_document(path)
+    if path.parent != BUILTIN_SYSTEMS_DIRECTORY.resolve():
+        learn_description(document.data, path.parent)
     reject_common_errors(document)
     try:
         description = Description.model_validate(document.data)

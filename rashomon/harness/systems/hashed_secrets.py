@@ -10,7 +10,9 @@ from contextlib import suppress
 from typing import Any
 
 from rashomon.harness.history.flow_values import CHANGE, TIME_PATTERN
-from rashomon.secrets.redact import MIN_SECRET_LENGTH, is_secret_name, redact
+from rashomon.secrets.known import MIN_SECRET_LENGTH
+from rashomon.secrets.names import is_secret_field
+from rashomon.secrets.redact import replace_known
 
 _HASH_KEY = os.urandom(32)
 """Never stored, so that nobody can test guesses against the hashes in a run directory."""
@@ -41,7 +43,7 @@ def redact_json(value: Any, name: str = "", is_secret: bool = False, schema_leve
     The keys of the outermost `schema_levels` of objects are left unchanged.
     """
     name = name.removesuffix(f" {CHANGE}")
-    is_secret = is_secret or is_secret_name(name) or name.lower().endswith("keys")
+    is_secret = is_secret or is_secret_field(name) or name.lower().endswith("keys")
     if isinstance(value, dict):
         redacted = {}
         for key, part in value.items():
@@ -56,7 +58,7 @@ def redact_json(value: Any, name: str = "", is_secret: bool = False, schema_leve
     if value.startswith(("{", "[")) and (is_secret or _SECRET_IN_JSON.search(value)):
         with suppress(ValueError, RecursionError):
             return json.dumps(redact_json(json.loads(value), name, is_secret), ensure_ascii=False)
-    return _hashed(value) if is_secret and not _is_harmless(name, value) else redact(value, _hashed)
+    return _hashed(value) if is_secret and not _is_harmless(name, value) else replace_known(value, _hashed)
 
 
 def _names_entry(field: str, record: dict[str, Any]) -> bool:
@@ -64,13 +66,17 @@ def _names_entry(field: str, record: dict[str, Any]) -> bool:
     if not field.lower().endswith("key") or not isinstance(record[field], str):
         return False
     prefix = field.lower().removesuffix("key")
-    if is_secret_name(prefix) or f"{prefix}value" not in map(str.lower, record):
+    if is_secret_field(prefix) or f"{prefix}value" not in map(str.lower, record):
         return False
     return all(map(_PLAIN_WORD.fullmatch, re.split(r"[_.:-]", record[field])))
 
 
 def _redact_key(key: str, is_secret: bool) -> str:
-    return _hashed(key) if is_secret and _ID_KEY.fullmatch(key) and not is_secret_name(key) else redact(key, _hashed)
+    return (
+        _hashed(key)
+        if is_secret and _ID_KEY.fullmatch(key) and not is_secret_field(key)
+        else replace_known(key, _hashed)
+    )
 
 
 def _is_harmless(name: str, text: str) -> bool:

@@ -16,18 +16,13 @@ from rashomon.flows.har.divergence import asks_for_login, difference
 from rashomon.flows.har.exchanges import LiteralRequest, LiteralResponse
 from rashomon.flows.har.secrets import learn_response_secrets
 from rashomon.flows.har.translation import Translator
-from rashomon.harness.systems import redact
 from rashomon.harness.systems.hashed_secrets import redact_json
+from rashomon.secrets import redact
 from tests.support.har_entries import entry, recording_of, reply
 
 OLD, NEW, OTHER_OLD, OTHER_NEW = (str(uuid.uuid5(uuid.NAMESPACE_OID, name)) for name in "abcd")
 MOVED = 317130005
 LOGIN = {"user": "ann", "password": "open sesame"}
-
-
-@pytest.fixture(autouse=True)
-def forget_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(redact, "_learned_by_start", {})
 
 
 def translate_last(directory: Path, entries: list[dict[str, Any]], *responses: LiteralResponse) -> LiteralRequest:

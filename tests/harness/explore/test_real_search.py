@@ -24,7 +24,7 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import REPETITIONS
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern
-from rashomon.secrets.redact import _secrets
+from rashomon.secrets.redact import reread_environment
 from tests.support.search_runs import subjects_of
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks
@@ -379,8 +379,7 @@ def test_all_smaller_versions_are_campaigns(tmp_path):
 )
 def test_a_line_becomes_a_pattern_that_finds_it(line, pattern, monkeypatch, request):
     monkeypatch.setenv("MY_PASSWORD", "hunter-two-b")
-    _secrets.cache_clear()
-    request.addfinalizer(_secrets.cache_clear)
+    reread_environment()
     assert line_pattern(line) == pattern
     assert pattern is None or contains(line, pattern)
 

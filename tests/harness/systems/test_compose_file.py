@@ -11,9 +11,9 @@ from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import Link
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems import redact
 from rashomon.harness.systems.compose.file import ComposeFile, preview_compose_file, read_compose_file
 from rashomon.harness.systems.compose.format import Project
+from rashomon.secrets import redact
 
 FILE = """
 services:
@@ -114,11 +114,7 @@ def test_a_preview_has_the_containers_of_a_run(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @needs_compose
-def test_a_run_redacts_the_passwords_in_the_files_of_the_project(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
-) -> None:
-    monkeypatch.setattr(redact, "_added_variables", set())
-    request.addfinalizer(redact._secrets.cache_clear)
+def test_a_run_redacts_the_passwords_in_the_files_of_the_project(tmp_path: Path) -> None:
     (tmp_path / ".env").write_text("DB_PASSWORD=sesame-1\nOTHER_PASSWORD=postgres\nDB_HOST=database\n")
     (tmp_path / "api.env").write_text("CACHE=redis://:sesame-2@cache")
     (tmp_path / "key.txt").write_text("sesame-3\n")

@@ -17,10 +17,11 @@ from rashomon.cli.main import main
 from rashomon.harness import database_url
 from rashomon.harness.campaign.case_names import matching_cases
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.database_url import hide_passwords, is_database_url, normalize, parse_url
+from rashomon.harness.database_url import is_database_url, normalize, parse_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import check_replayable
 from rashomon.harness.systems.by_name import make_system
+from rashomon.secrets.redact import redact_input
 
 
 @pytest.fixture(autouse=True)
@@ -315,7 +316,7 @@ def test_only_accepts_the_url_as_the_campaign_spells_it(tmp_path):
     assert matching_cases(cases, URL, "--only") == cases[:1]
     with pytest.raises(BadInput) as error:
         matching_cases(cases, f"{URL}3", "--only")
-    assert hide_passwords(str(error.value)) == str(error.value)
+    assert redact_input(str(error.value)) == str(error.value)
     assert str(error.value).startswith(
         "--only 'postgresql://app:***@db/shop3' matches no case: the cases are postgresql://app@"
     )
@@ -344,7 +345,7 @@ def test_invalid_options_of_a_cluster_do_not_echo_its_url():
 
 def test_addresses_are_not_mistaken_for_passwords():
     text = "cannot reach http://db:8000/kv, mysql://app@[::1]:3306/shop or mysql://app@db:3306?ssl=true: write to me@example.org"
-    assert hide_passwords(text) == text
+    assert redact_input(text) == text
 
 
 def test_a_run_from_someone_else_does_not_choose_the_database(tmp_path):

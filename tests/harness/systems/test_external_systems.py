@@ -26,7 +26,7 @@ from rashomon.harness.systems.executables.http_requests import NotDone
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.system import Place
-from rashomon.secrets.redact import _secrets
+from rashomon.secrets.redact import reread_environment
 from tests.support.manual import example
 from tests.support.snapshots import message_contains, message_matches, wording
 
@@ -373,9 +373,9 @@ http:
 @pytest.fixture
 def secret(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.setenv("API_TOKEN", "correct horse")
-    _secrets.cache_clear()
+    reread_environment()
     yield monkeypatch
-    _secrets.cache_clear()
+    reread_environment()
 
 
 def system_with_headers(directory: Path, text: str = HEADERS) -> ExternalSystem:
@@ -449,12 +449,7 @@ def wait_until_closed(client: HttpOperations) -> None:
             snapshot("the header Authorization needs the environment variable API_TOKEN, which is not set"),
         ),
         ("API_TOKEN", "correct horse\n", snapshot("which contains a line break")),
-        (
-            "API_TOKEN",
-            "short",
-            snapshot("would appear in logs and reports. To be redacted, it needs a value of at least six"),
-        ),
-        ("AUTH", "correct horse", snapshot("which would appear in logs and reports")),
+        ("API_TOKEN", "", snapshot("which is empty")),
     ],
 )
 def test_a_variable_that_a_header_cannot_have_is_named_before_the_start(

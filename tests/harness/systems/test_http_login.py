@@ -10,12 +10,12 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems import redact
 from rashomon.harness.systems.executables import http_requests
 from rashomon.harness.systems.external_client import OperationFormat
 from rashomon.harness.systems.hashed_secrets import redact_json
 from rashomon.harness.systems.http.description import HttpRequest
 from rashomon.harness.systems.http.steps import SavedValues
+from rashomon.secrets import redact
 from tests.support.http_service import call, described, exchange, service, session_of
 
 PASSWORD = "open sesame&more"
@@ -45,10 +45,9 @@ operations:
 def _fresh_process(monkeypatch):
     monkeypatch.setenv("ADMIN_PASSWORD", PASSWORD)
     monkeypatch.setattr(http_requests, "_shared_logins", {})
-    monkeypatch.setattr(redact, "_learned_by_start", {})
-    redact._secrets.cache_clear()
+    redact.reread_environment()
     yield
-    redact._secrets.cache_clear()
+    redact.reread_environment()
 
 
 class Application:
@@ -144,7 +143,7 @@ def test_operations_without_a_login_send_no_cookies(connect):
         (
             "$ADMIN_PASSWORD",
             "x$ADMIN_PASSWORD",
-            snapshot("NotDone: status 403 for POST /login: the login failed: user=admin&password=x***"),
+            snapshot("NotDone: status 403 for POST /login: the login failed: user=admin&password=***"),
         ),
         (
             "token: access_token",
@@ -252,13 +251,14 @@ def test_a_wrong_request_is_rejected(tmp_path, old, new, sentence):
 
 @pytest.mark.parametrize(
     ("field", "variable", "problem"),
-    [("user", "WHO", None), ("user", "UNSET", "is not set"), ("password", "WHO", "would appear in logs")],
+    [("user", "WHO", None), ("user", "UNSET", "is not set"), ("password", "WHO", None)],
 )
-def test_only_credentials_must_be_secret_variables(tmp_path, monkeypatch, field, variable, problem):
+def test_only_the_variables_of_credentials_are_redacted(tmp_path, monkeypatch, field, variable, problem):
     monkeypatch.setenv("WHO", "administrator")
     http = f"login: [{{request: POST /, body: {{{field}: ${variable}}}}}]\noperations: {{a: {{request: GET /}}}}"
     found = described(tmp_path, http).client_interface.problem_of_environment
     assert found is None if problem is None else problem in found
+    assert redact.redact("administrator") == ("***" if field == "password" else "administrator")
 
 
 READ_BACK = """

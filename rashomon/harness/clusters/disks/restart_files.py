@@ -18,7 +18,8 @@ from rashomon.harness.clusters.disks.files import cache_directories, name_in_pro
 from rashomon.harness.clusters.tracing.disk import data_chunks
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.text import list_first
-from rashomon.secrets.redact import is_secret_name, redact
+from rashomon.secrets.names import is_secret_name
+from rashomon.secrets.redact import redact, replace_known
 
 MAX_BYTES = 32 * 2**20
 """The limit for one replica at one restart."""
@@ -162,7 +163,7 @@ def _write_masked(file: _CopiedFile, path: Path) -> bool:
     with path.open("wb") as output:
         output.truncate(file.size)
         for offset, data in file.data_by_offset.items():
-            masked = os.fsencode(redact(os.fsdecode(bytes(data)), lambda secret: "*" * len(os.fsencode(secret))))
+            masked = os.fsencode(replace_known(os.fsdecode(bytes(data)), lambda secret: "*" * len(os.fsencode(secret))))
             has_secrets |= masked != data
             output.seek(offset)
             output.write(masked)
@@ -186,5 +187,5 @@ def _start_command(programs: Programs) -> str:
 
 def _shell_value(name: str, value: str) -> str:
     home = os.path.expanduser("~/")  # noqa: PTH111 (it never raises)
-    value = "***" if is_secret_name(name) else redact(value)
+    value = "***" if is_secret_name(name.upper()) else redact(value)
     return f"~/{shlex.quote(value.removeprefix(home))}" if value.startswith(home) else shlex.quote(value)

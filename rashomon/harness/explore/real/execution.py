@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -23,7 +23,7 @@ from rashomon.harness.runs.kept_data import keeping_data, keeps_data
 from rashomon.harness.runs.real import CreateCluster, MakePhases, create_cluster
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec
-from rashomon.secrets.redact import learn_spellings, learned_spellings
+from rashomon.secrets.redact import LearnedSecrets, learn_from_other_process, learned_secrets
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,7 @@ class RunRequest:
     client_bug: str | None = None
     make_phases: MakePhases = Phases
     keeps_data: bool = field(default_factory=keeps_data)
-    secrets: Sequence[str] = field(default_factory=learned_spellings, repr=False)
+    secrets: LearnedSecrets = field(default_factory=learned_secrets, repr=False)
     create: CreateCluster = create_cluster
 
     @property
@@ -91,7 +91,7 @@ class RunReport(NamedTuple):
 
 def execute_in_worker(request: RunRequest, caller: Caller) -> RunOutcome:
     """Execute a run for another process, which receives each `RunReport`."""
-    learn_spellings(request.secrets)
+    learn_from_other_process(request.secrets)
     reporter = _ViolationReporter(caller) if request.shows_violation else _RunReporter(caller)
     NOTICES.addHandler(reporter)
     try:

@@ -15,7 +15,8 @@ from rashomon.harness.systems.command.description import CommandDescription
 from rashomon.harness.systems.executables.templates import variables_in
 from rashomon.harness.systems.http import creation
 from rashomon.harness.systems.http.header_variables import problem_of_variable
-from rashomon.secrets.redact import is_secret_name, reread_environment
+from rashomon.secrets.names import is_secret_name
+from rashomon.secrets.redact import reread_environment
 
 _SHARE_OF_CORES = 0.4
 _CPU_SECONDS_OF_LINE = 0.004

@@ -29,8 +29,8 @@ from rashomon.harness.systems.compose.format import (
     awaited_jobs,
     started_services,
 )
+from rashomon.harness.systems.compose.passwords import learn_passwords
 from rashomon.harness.systems.compose.variables import Variables
-from rashomon.secrets.redact import also_redact
 
 _CONFIG_SECONDS = 60
 _OWN_NAMES = ("harness", "network", "assemble", "calls", "setup")
@@ -157,7 +157,7 @@ class ComposeFile:
 def read_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[str, str]) -> ComposeFile:
     """Read a file with Compose, which resolves `extends`, `.env` and variables. Raises `ClusterError`.
 
-    Services may print the passwords in the project's other files, so these passwords are redacted from now on.
+    Services may print the passwords of the project, so these passwords are redacted from now on.
     """
     contents = {}
     project_name = {}
@@ -165,7 +165,7 @@ def read_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[st
         project = Project(path, replicas, variables)
         contents = project.variable_contents()
         project_name = {"COMPOSE_PROJECT_NAME": project.name}
-        also_redact(project.private_variables())
+        learn_passwords(project)
     done = _run_config(path, variables)
     if done.returncode and "'name' does not match" in done.stderr:
         # Compose 1 rejects the project's name, which a test replaces anyway. Relative paths need the same directory.

@@ -1,37 +1,34 @@
-"""Removes the passwords from the text of a compose file, for its copy in a run directory."""
+"""Finds the passwords that a Compose project sets."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 
-from rashomon.harness.systems.compose.format import ComposeService, Project, as_mapping
-from rashomon.secrets.redact import pattern_of_secrets, secret_values
-
-_PASSWORD_OPTION = re.compile(r"(?:^|\0)--[\w-]*(?:pass|password|secret|token)[=\0](?!-)([^\0]+)")
-"""Matches within a command whose words are joined by NUL."""
-_DEFAULT_VALUE = re.compile(r"\$\{(\w+):?-([^${}]+)\}")
-
-
-def without_passwords(project: Project) -> str:
-    """Return the project's main file with `***` for each password.
-
-    A password such as `postgres` stays if it also names a service or an image, where it could be guessed anyway.
-    """
-    text = project.documents[project.path].text
-    services = project.services.values()
-    settings = [("", text), *_DEFAULT_VALUE.findall(text)]
-    settings += [setting for service in services for setting in _settings_of(service)]
-    passwords = secret_values([(name, value) for name, value in settings if not name.upper().endswith("_FILE")])
-    passwords -= {name for service in services for name in (service.name, *service.image.split("/"))}
-    passwords = {password for password in passwords if not re.fullmatch(r"\$\w+|\$\{.*", password)}
-    escaped = {password.replace("$", "$$") for password in passwords}
-    return pattern_of_secrets(passwords | escaped).sub("***", text)
+from rashomon.harness.systems.compose.format import Project
+from rashomon.secrets.command_lines import places_in_arguments, places_in_script
+from rashomon.secrets.names import is_secret_name
+from rashomon.secrets.redact import also_redact
+from rashomon.secrets.set_up import learn_data
+from rashomon.secrets.text import Place
 
 
-def _settings_of(service: ComposeService) -> Iterator[tuple[str, str]]:
-    yield from service.environment.items()
-    for name, value in as_mapping(as_mapping(service.keys.get("build")).get("args")).items():
-        yield name, str(value)
-    for value in _PASSWORD_OPTION.findall("\0".join(service.command)):
-        yield "password", value
+def learn_passwords(project: Project) -> None:
+    """From now on, redact the passwords of the services, also those from `.env`, an `env_file` or a secret."""
+    services = {name: [service.keys, dict(service.environment)] for name, service in project.services.items()}
+    learn_data({"services": services})
+    also_redact(project.private_variables())
+
+
+def password_by_variable(project: Project) -> dict[str, str]:
+    """Return the variables in which a client class gets the passwords, such as `RASHOMON_DB_POSTGRES_PASSWORD`."""
+    passwords: dict[str, str] = {}
+    for service in project.services.values():
+        places = [Place(0, value, name) for name, value in service.environment.items() if is_secret_name(name)]
+        places += (place for _, place in places_in_arguments(service.command))
+        for script in (*service.environment.values(), *service.command, service.configuration):
+            places += places_in_script(script)
+        for place in places:
+            variable = re.sub(r"\W", "_", f"RASHOMON_{service.name}_{place.name}").upper()
+            while passwords.setdefault(variable, place.value) != place.value:
+                variable += "_NEXT"
+    return passwords

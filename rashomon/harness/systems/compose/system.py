@@ -27,7 +27,7 @@ from rashomon.harness.systems.compose.file import (
     read_compose_file,
 )
 from rashomon.harness.systems.compose.format import ComposeService, Project
-from rashomon.harness.systems.compose.passwords import without_passwords
+from rashomon.harness.systems.compose.passwords import password_by_variable
 from rashomon.harness.systems.compose.roles import Role, is_sql_database, role_of
 from rashomon.harness.systems.executables.command_launcher import CLIENT_IMAGE
 from rashomon.harness.systems.external import ExternalSystem
@@ -95,6 +95,8 @@ class ComposeSystem(ExternalSystem):
 
     @property
     def client_variables(self) -> Mapping[str, str]:
+        if self.has_own_client:
+            return password_by_variable(Project(self.compose_path, self.description.replicas, self.option_variables))
         return {CLIENT_IMAGE: json.dumps(self.client_image)} if self.client_image else {}
 
     @cached_property
@@ -106,13 +108,6 @@ class ComposeSystem(ExternalSystem):
         service = self.preview().services.get(self.description.replicas[0], {})
         ports = published_ports(service).items()
         return next((published for published, target in ports if self.http and target == self.http.first_port), None)
-
-    def redacted_files(self) -> dict[Path, str]:
-        try:
-            text = without_passwords(Project(self.compose_path, self.description.replicas, self.option_variables))
-        except BadInput:
-            text = "# This file was not copied, because it could not be searched for passwords.\n"
-        return {self.compose_path: text}
 
     def stores(self) -> dict[str, bool]:
         """Return the services that store data, each with whether it is PostgreSQL, MySQL or MariaDB."""

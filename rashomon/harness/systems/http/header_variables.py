@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import os
-import re
 
 from rashomon.harness.systems.executables.templates import strings_in, variables_in
 from rashomon.harness.systems.http.description import HttpDescription
-from rashomon.secrets.redact import redact, reread_environment
-
-_CREDENTIAL = re.compile(r"pass|pw|secret|token|key|credential", re.IGNORECASE)
-"""Matches the name of a field or variable whose value must be redacted, unlike the name of a user."""
+from rashomon.secrets.names import is_secret_name
+from rashomon.secrets.redact import learn_variable_names, reread_environment
 
 
 def problem_of_headers(http: HttpDescription) -> str | None:
@@ -26,20 +23,20 @@ def problem_of_headers(http: HttpDescription) -> str | None:
         templates = [request.form, *([request.request, request.body] if has_variables else [])]
         for field, text in (pair for template in templates for pair in strings_in(template)):
             for name in variables_in(text):
-                if problem := problem_of_variable(name, bool(_CREDENTIAL.search(f"{field} {name}"))):
+                if problem := problem_of_variable(name, is_secret_name(field) or is_secret_name(name)):
                     return f"{request.request} needs the environment variable {name}, which {problem}"
     return None
 
 
 def problem_of_variable(name: str, is_secret: bool) -> str | None:
+    """Return why a variable cannot be sent, or None. The value of a secret variable is redacted from now on."""
     value = os.environ.get(name)
     if value is None:
         return f"is not set (for a literal dollar sign, write $${name})"
     if not value.isprintable():
         return "contains a line break or another character that is not allowed in a request"
-    if is_secret and value in redact(value):
-        return (
-            "would appear in logs and reports. To be redacted, it needs a value of at least six characters and a name that "
-            "marks it as secret, such as API_TOKEN"
-        )
+    if is_secret and not value:
+        return "is empty"
+    if is_secret:
+        learn_variable_names([name])
     return None

@@ -10,7 +10,7 @@ from rashomon.harness.history.response_forms import KnownWords, ResponseForm, Re
 from rashomon.harness.history.response_patterns import ANY, KEY, as_http_status, as_text, is_of_command, matches
 from rashomon.harness.systems.executables.command_operations import telling_lines
 from rashomon.harness.text import shorten
-from rashomon.secrets.redact import redact
+from rashomon.secrets.redact import redact, replace_known
 
 _MAX_DEPTH = 8
 _MAX_ELEMENTS = 10
@@ -74,7 +74,7 @@ class ObservedResponse(NamedTuple):
     def form(self, values: Collection[str] = (), names: Collection[str] = ()) -> ResponseForm:
         """Return the form of the response, without secrets. The arguments are those of `KnownWords`."""
         try:
-            body = json.loads(redact(json.dumps(self.body), lambda _: ANY))
+            body = json.loads(replace_known(json.dumps(self.body), lambda _: ANY))
         except ValueError:  # a secret is a number, which becomes a wildcard anyway
             body = self.body
         return ResponseForm(

@@ -24,7 +24,8 @@ from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
-from rashomon.secrets.redact import is_secret_name, learn_secrets, redact
+from rashomon.secrets.names import is_secret_field
+from rashomon.secrets.redact import learn_issued, redact, replace_known
 
 _PARAMETER = re.compile(r"(?<=[?&#;])([^=?&#;]+)=([^?&#;]+)")
 SECRET_PARAMETER = re.compile(
@@ -68,7 +69,7 @@ class SavedValues:
         with self._lock:
             values = {**self.values, **(more or {})}
             state = [dict(part) for part in self._users[name]]
-            learn_secrets(as_text(values[secret]) for secret in self._http.secret_names & values.keys())
+            learn_issued(as_text(values[secret]) for secret in self._http.secret_names & values.keys())
             for credential in self._http.credential_names & values.keys():
                 if any(other.values.get(credential) == values[credential] for other in self._users.values()):
                     del values[credential]
@@ -110,7 +111,7 @@ def redact_url(url: str) -> str:
     def replace(parameter: re.Match[str]) -> str:
         name = unquote(parameter[1])
         value = unquote(parameter[2])  # may be another URL, as in `?next=`
-        is_secret = is_secret_name(name) or SECRET_PARAMETER.search(name) or redact_url(value) != value
+        is_secret = is_secret_field(name) or SECRET_PARAMETER.search(name) or redact_url(value) != value
         return f"{parameter[1]}=***" if is_secret else parameter[0]
 
-    return _PARAMETER.sub(replace, _USER_INFO.sub("***@", redact(url)))
+    return _PARAMETER.sub(replace, _USER_INFO.sub("***@", replace_known(url, lambda _: "***")))

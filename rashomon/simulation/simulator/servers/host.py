@@ -18,7 +18,7 @@ from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.system import System
-from rashomon.secrets.redact import redact, redact_file
+from rashomon.secrets.redact import redact, redact_file, redact_known
 from rashomon.simulation.simulator.programs.node_log import NodeLog
 from rashomon.simulation.simulator.servers.clocks import ServerClocks
 from rashomon.simulation.simulator.servers.disks import ServerDisk, ServerDisks
@@ -129,7 +129,7 @@ class ServerHost(Host):
                 self._clocks.apply_to(name, program.process)
 
     def _on_output(self, replica: ServerReplica, data: bytes) -> None:
-        data = redact(data.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape")
+        data = redact_known(data.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape")
         replica.log.add(data)
         replica.last_output_ns = self._world.loop.now
         replica.output_file.write(data)

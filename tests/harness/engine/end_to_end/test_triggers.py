@@ -9,7 +9,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.runs.replay import compare_runs, read_spec
-from rashomon.secrets.redact import _secrets
+from rashomon.secrets.redact import reread_environment
 from tests.support.file_store_runs import STORE, completed, run_until
 from tests.support.snapshots import wording
 
@@ -19,9 +19,9 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def token(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setenv("API_TOKEN", "correct horse")
-    _secrets.cache_clear()
+    reread_environment()
     yield
-    _secrets.cache_clear()
+    reread_environment()
 
 
 @pytest.mark.smoke

@@ -13,7 +13,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.secrets.redact import _secrets
+from rashomon.secrets.redact import reread_environment
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks
 
@@ -74,9 +74,9 @@ clients: {concurrency: 4, rate_per_second: 6}
 def token(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     require_networks()
     monkeypatch.setenv("API_TOKEN", "correct horse")
-    _secrets.cache_clear()
+    reread_environment()
     yield
-    _secrets.cache_clear()
+    reread_environment()
 
 
 def results_of(directory: Path, description: str) -> dict[str, Any]:

@@ -9,7 +9,7 @@ import pytest
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.systems import redact
+from rashomon.secrets import redact
 from tests.support.wired import require_networks
 
 SERVICE = """
@@ -87,8 +87,7 @@ clients: {concurrency: 2, rate_per_second: 30, timeout_seconds: 10}
 def run_shop(tmp_path: Path, monkeypatch):
     require_networks()
     monkeypatch.setenv("SHOP_PASSWORD", "hush & hush")
-    monkeypatch.setattr(redact, "_learned_by_start", {})
-    redact._secrets.cache_clear()
+    redact.reread_environment()
 
     def run_shop(read, loses, cluster="local"):
         files = {"shop.py": SERVICE, "shop.yaml": DESCRIPTION % read, "trial.yaml": CAMPAIGN % (loses, cluster)}
@@ -103,7 +102,7 @@ def run_shop(tmp_path: Path, monkeypatch):
         return result
 
     yield run_shop
-    redact._secrets.cache_clear()
+    redact.reread_environment()
 
 
 @pytest.mark.slow

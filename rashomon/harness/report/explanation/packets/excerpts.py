@@ -15,7 +15,8 @@ from rashomon.harness.clusters.value_encodings import TEXT
 from rashomon.harness.report.explanation.packets.search import Sighting
 from rashomon.harness.report.explanation.packets.segments import ByteStream, Segment
 from rashomon.harness.text import shorten
-from rashomon.secrets.redact import is_secret_name, redact
+from rashomon.secrets.names import is_secret_name
+from rashomon.secrets.redact import redact_known
 
 _BEFORE, _AFTER = 80, 40
 _MAX_RESPONSE_LENGTH = 80
@@ -56,7 +57,6 @@ _TERMS = re.compile(
     r"swap|sync|transfer|update|v\d|value|vote|write)(?:e?d|s)?)+",
     re.IGNORECASE,
 )
-_SECRET_NAME = re.compile(r"auth|^pass$|^pwd?$", re.IGNORECASE)
 _HIDDEN_RUN = re.compile(r"""\*\*\*(?:[^\w"*\ue000]*\d{0,5}[^\w"*\ue000]*\*\*\*)+""")
 
 
@@ -118,7 +118,7 @@ class Excerpts:
 
     def _clean(self, text: str, limit: int, is_for_client: bool = False) -> str:
         """Redact a text, replace its binary parts with `·`, and shorten it."""
-        text = _UNPRINTABLE.sub("·", re.sub(r"\r?\n", " ", redact(text).strip()))
+        text = _UNPRINTABLE.sub("·", re.sub(r"\r?\n", " ", redact_known(text).strip()))
         follows_secret_name = False
         is_trusted = is_for_client and _PASSWORD_IN_URL.search(text) is None
 
@@ -128,7 +128,7 @@ class Excerpts:
             if _LENGTH.fullmatch(word):  # Redis sends a length between a command and its argument
                 return word
             name = word.strip('\\"=: ').lower()
-            follows_secret_name = name != "key" and (is_secret_name(name) or _SECRET_NAME.search(name) is not None)
+            follows_secret_name = name != "key" and is_secret_name(name.upper())
             is_trusted = is_trusted and not follows_secret_name
             is_harmless = self._is_harmless(word) or (is_trusted and _TOKEN.search(word) is None)
             if match["name"] or word == _MARK or not self._has_secrets or (is_harmless and not is_secret):

@@ -1,0 +1,186 @@
+"""Finds the places of secrets in commands, and in the statements and configurations within them. Nothing is run."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import PurePath
+
+from rashomon.secrets.names import VARIABLE, is_ordinary_word, is_secret_name
+from rashomon.secrets.text import QUOTED, Place, places_in_text, places_of, value_at
+
+_TOKEN = re.compile(
+    r"""(?P<end>(?<!\S)#.*|[\n;|&()`])|\\\n"""
+    r"""|(?P<word>(?:'[^']*'|"(?:\\.|[^"\\])*"|\$\{[^}\n]*\}|\$\([^()\n]*\)|\\.|[^\s;|&()`\\,]|,(?!["']))+)"""
+)
+_IN_QUOTES = re.compile(r"""\[?(?:'([^']*)'|"((?:\\.|[^"\\])*)"|\\"(.*)\\")[,\]]*""", re.DOTALL)
+_OPTION = re.compile(r"--?([A-Za-z][\w.-]+)(?:=(.*))?", re.DOTALL)
+_SHORT_OPTION = re.compile(r"-([pPawW])=?(.*)", re.DOTALL)
+_USER_OPTION = re.compile(r"-[uU]|--user")
+_LOGIN = re.compile(r"(?:-u|--user=)?[\w.@-]+:(?!//|\d{2,5}(?:[/,]|$))(.+)")
+"""Matches `user:password`, but no address, which another program may take after `-u`."""
+
+_LETTERS_BY_PROGRAM = {
+    re.compile(r"mysqld\w*|mariadbd.*|mongo[ds]|psql|pg_\w+|pgbench|postgres|initdb|create(db|user)|etcd(ctl)?"): "",
+    re.compile(r"mysql\w*|mariadb.*|mycli|mongo\w*|cqlsh|cypher-shell|rabbitmqadmin|sshpass"): "p",
+    re.compile(r"(redis|valkey|keydb)-(cli|benchmark)"): "a",
+    re.compile(r"sqlcmd|mosquitto_\w+"): "P",
+    re.compile(r"ldap\w+"): "w",
+    re.compile(r"mkdir|mktemp|cp|rsync|install|tee|ls|grep|set|read|test|\[+|curl|cargo|mvn|gradle|compose|docker-compose"): "",
+}  # fmt: skip
+"""The options of one letter that take a password. Other programs use the same letters for ports, paths and switches."""
+_PROMPTING_PROGRAM = re.compile(r"mysql\w*|mariadb.*|psql|pg_\w+|create(db|user)")
+"""Matches the programs that ask for the password if none is attached to the option."""
+_OTHER_VALUE = re.compile(
+    r"\d{1,5}|[-$<{].*|.*/.*|\S*:(\d{2,5}\b|[${]).*|[\d.]+\.\d+|[a-z_]+=\w+|\d+[a-z]{1,2}|[a-z\d-]+(\.[a-z]+)+|.*\s.*"
+    r"|(node|server|replica|peer|data|db|n)[-_]?\d+",
+    re.DOTALL,
+)
+"""Matches a port, an option, a placeholder, a path, an address, a setting, a duration or the name of a replica."""
+_LIKE_A_PASSWORD = re.compile(r"(?=.*[A-Za-z])(?:.*[!@#%^&*?+]|.*\d[A-Za-z]|.*\d\d|(?=.*[A-Z]).*\d).*|\d{6,}")
+_LONG_OPTION = re.compile(r"-(?:p[aeiouylr][a-z-]*|[aw][a-z-]+|[A-Za-z][A-Za-z-]+=.*)")
+"""Matches what may be an option with one dash, such as `-peers` or `-port=8001`, as Go programs have."""
+_MIN_UNUSUAL_LENGTH = 7
+
+_ARGUMENT = rf"""(?:{QUOTED}|(?![-<>])([^\s"';|&)]+))"""
+_END = r"""(?=[ \t]*(?:$|[;|&)"'#]|\d?>|\\n))"""
+_SETTING = re.compile(
+    rf"""(?:^[ \t]*|["']|\\n|(?i:\bset) )(?P<name>[A-Za-z][\w.-]*)[ \t]+(?={_ARGUMENT}{_END})""", re.M
+)
+"""Matches the name in a line of a configuration, such as `requirepass VALUE`."""
+_STATEMENTS = [
+    re.compile(pattern, re.MULTILINE)
+    for pattern in (
+        rf"(?i:\bauth-pass|\b(?:add_user|change_password))[ \t]+\S+[ \t]+{_ARGUMENT}",
+        rf"""(?:(?<![\w-])AUTH|-cli .* auth)[ \t]+(?:[^\s"']+[ \t]+)??{_ARGUMENT}{_END}""",
+        rf"\b(?:vault|bao) (?:login|operator unseal|token create.* -id)[ =]{_ARGUMENT}",
+        rf"\buser add [\w.-]+:{_ARGUMENT}",
+        r"""(?i:\b(?:set)?user) \S+ (?:\S+ )*?on (?:\S+ )*?["'\\]?>([^\s"'>]+)""",
+        rf"(?i:\b(?:auth|login|changeUserPassword))\([^(),]*, *{QUOTED}\)",
+        rf"\b(?:echo|printf)(?: -n| '%s(?:\\n)?')? +{_ARGUMENT}"
+        r"(?= *(?:>>? *\S*|\|.*)(?i:passw|pass\b|pw|secret|token|keyfile|cookie))",
+        rf"(?:pw|password-?)file[= ]<\((?:echo|printf) +{_ARGUMENT}",
+        r"""(?<![^\s"'])[\w.*-]+:(?:\d+|\*):[\w*-]+:[\w*-]+:([^\s"']+)""",  # a line of .pgpass
+        r"""(?:[?&]key=|(?<!\S)--key[ =])["']?([\w+=-]{8,})(?![^\s&"'])""",
+    )
+]  # fmt: skip
+_MAX_DEPTH = 3
+
+
+def places_in_script(script: str) -> list[Place]:
+    """Return the places of secrets in a script or a configuration, also in the assignments of the variables there."""
+    code = re.sub(r"(?m)^[ \t]*#.*", lambda comment: " " * len(comment[0]), script)
+    places = [*places_in_text(code, is_prose=False), *_places_in_commands(code, _MAX_DEPTH)]
+    places += places_in_text(script) if code != script else ()
+    places += (place for pattern in _STATEMENTS for place in places_of(pattern, code, "password"))
+    for setting in _SETTING.finditer(code):
+        if is_secret_name(setting["name"]) and _is_setting(setting):
+            places += filter(None, [value_at(code, setting.end(), setting["name"])])
+    followed: set[str] = set()
+    for place in places:  # the list grows
+        if not (reference := VARIABLE.fullmatch(place.value)):
+            continue
+        if reference["default"]:
+            places.append(Place(place.start + reference.start("default"), reference["default"], place.name))
+        if (variable := reference[1] or reference[2]) not in followed:
+            followed.add(variable)
+            assignments = re.finditer(rf"(?<![\w$-]){variable}=|\$\{{{variable}:?[-=]", script)
+            places += filter(None, (value_at(script, match.end(), place.name) for match in assignments))
+    return _innermost(places)
+
+
+def _is_setting(match: re.Match[str]) -> bool:
+    """Return whether a secret name and one more word are a setting, unlike `echo "password changed"`."""
+    return not (match[0].startswith(("'", '"')) and re.fullmatch(r"(?i)password|token|secret|auth", match["name"]))
+
+
+def _innermost(places: Sequence[Place]) -> list[Place]:
+    """Leave out a place such as the whole of `echo "password=VALUE" > secrets`, which contains the exact one."""
+    kept: list[Place] = []
+    for place in sorted(places, key=lambda place: (place.start, -place.end)):
+        if kept and place.end <= kept[-1].end and place.is_literal:
+            if place.start == kept[-1].start:
+                continue
+            if re.search(r"[\s=:]['\"]?$", kept[-1].value[: place.start - kept[-1].start]):
+                kept.pop()
+        kept.append(place)
+    return kept
+
+
+def _places_in_commands(script: str, depth: int) -> Iterator[Place]:
+    starts: list[int] = []
+    words: list[str] = []
+    for token in _TOKEN.finditer(script + "\n"):
+        if token["word"]:
+            quoted = _IN_QUOTES.fullmatch(script, *token.span())
+            start, end = quoted.span(quoted.lastindex or 0) if quoted else token.span()
+            starts.append(start)
+            words.append(script[start:end])
+            if depth and (inner := re.search(r"""(?:^|\$\(|["'])(?=[^"']*\s)""", words[-1])):
+                nested = _places_in_commands(words[-1][inner.end() :].removesuffix(inner[0]), depth - 1)
+                yield from (place.moved(start + inner.end()) for place in nested)
+        elif token["end"]:
+            for index, place in places_in_arguments(words):
+                quoted = _IN_QUOTES.fullmatch(place.value)
+                group = quoted and quoted.lastindex
+                unquoted = (
+                    Place(place.start + quoted.start(group), quoted[group], place.name) if quoted and group else place
+                )
+                yield unquoted.moved(starts[index])
+            starts, words = [], []
+
+
+def places_in_arguments(words: Sequence[str]) -> Iterator[tuple[int, Place]]:
+    """Yield each option's secret in a program's name and arguments: the index of its word, and its place in that word."""
+    first, program, letters = _known_program(words)
+    prompts = _PROMPTING_PROGRAM.fullmatch(program) is not None
+    for index, (word, following) in enumerate(zip(words, [*words[1:], ""], strict=False)):
+        has_operand = bool(following) and not following.startswith(("-", ">", "<"))
+        option, short = _OPTION.fullmatch(word), _SHORT_OPTION.fullmatch(word)
+        if short and not (option and _names_secret(option[1])):
+            value = short[2] or (following if has_operand and not prompts else "")
+            is_known = letters is not None and index > first
+            if value and (short[1] == letters if is_known else _may_be_password(word, value, words)):
+                yield (
+                    (index, Place(short.start(2), value, "password"))
+                    if short[2]
+                    else (index + 1, Place(0, value, "password"))
+                )
+        elif option and is_secret_name(option[1]):
+            if option[2]:
+                yield index, Place(option.start(2), option[2], option[1])
+            elif has_operand and option[2] is None and not prompts:
+                yield index + 1, Place(0, following, option[1])
+        elif _USER_OPTION.match(word) and not {"docker", "podman", "chown"}.intersection(words[:index]):
+            offset = int(word in ("-u", "--user"))
+            if login := _LOGIN.fullmatch(following if offset else word):
+                yield index + offset, Place(login.start(1), login[1], "password")
+
+
+def _names_secret(name: str) -> bool:
+    """Return whether a word with one dash is an option such as `-password`, unlike `-pMySecret`."""
+    return is_secret_name(name) and re.match(r"(pass|pwd?|auth|api|access|admin)[a-z_-]*$", name) is not None
+
+
+def _known_program(words: Sequence[str]) -> tuple[int, str, str | None]:
+    """Return the index and the name of the first known program, which may follow `sudo`, and the letter of its password."""
+    for index, word in enumerate(words):
+        name = PurePath(word).name.removesuffix(".exe")
+        is_argument = index > 0 and (words[index - 1] in ("-u", "--user") or words[0].startswith("./"))
+        for programs, letters in () if is_argument else _LETTERS_BY_PROGRAM.items():
+            if programs.fullmatch(name) and not (name in ("set", "read", "test", "ls") and index > 0):
+                return index, name, letters
+    return 0, "", None
+
+
+def _may_be_password(word: str, value: str, words: Sequence[str]) -> bool:
+    """Return whether an unknown program's option of one letter has a password, according to its spelling and neighbors."""
+    if _OTHER_VALUE.fullmatch(value) or value == "localhost":
+        return False
+    has_user = word[1] in "pPW" and any(map(_USER_OPTION.match, words))
+    if _LONG_OPTION.fullmatch(word) and not is_secret_name(value):
+        is_like_gnu = word[1] == "p" and "=" not in word and any(other.startswith("--") for other in words)
+        return (has_user or is_like_gnu) and len(value) >= _MIN_UNUSUAL_LENGTH and "=" not in word
+    if _LIKE_A_PASSWORD.fullmatch(value) or is_secret_name(value):
+        return True
+    return not is_ordinary_word(value) and (has_user or len(value) >= _MIN_UNUSUAL_LENGTH)

@@ -1,0 +1,82 @@
+"""Decides which names mark a secret, and which values can be one."""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+
+NAME_PART = r"pass|phrase|pw|pin|secret|token|cred|auth|cookie|jwt|hmac|salt|psk|sig|community|encrypt|key"
+"""Every secret name contains one of these, so a text without them need not be searched for names."""
+VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{(\w+)(?::?\?[^}]*|:?[-=](?P<default>[^}]*))?\})")
+
+_WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
+_PASSWORD = re.compile(r"passw|passcode|phrase$|(?<!by)(?<!com)(?<!proxy_)pass$|_pass_|pwd(_|$)|(^|_)(pw|pin)$")
+_OTHER_SECRET = re.compile(
+    r"secret|token|credential|(auth|authorization|cookie)$|(^|_)(creds|jwt|hmac|salt|psk|sig|signature|community|encrypt)$"
+    r"|(api|access|master|private|shared|admin|licen[cs]e|encryption|signing|auth)_?key$"
+)
+_ANY_KEY = re.compile(r"(KEY|[a-z]Key|\w[_.-]key)$")
+_ABOUT_A_SECRET = re.compile(
+    r"(file|path|dir)$|^(no|skip|ask|allow|use|enable|disable|max|min|num)_|^secrets$|initial_cluster_token$"
+    r"|_(method|mode|type|plugin|encryption|policy|ttl|timeout|seconds|length|size|count|limit|enabled|required|name|header"
+    r"|variables?|env|stdin|command|prompt)$"
+    r"|(^|_)(primary|foreign|sort|partition|routing|cache|lock|meta|public|idempotency|shard|start|end)_key$"
+)
+"""Matches the name of a setting that only resembles that of a secret, such as `password_file` or `no-password`."""
+_SECRET_FIELD = re.compile(r"passw|passphrase|secret|token|credential|(key|_pwd)$", re.IGNORECASE)
+
+_NO_VALUE = re.compile(
+    r"(?i:true|false|yes|no|on|off|null|none|nil|enabled|disabled|required|optional|localhost)"
+    r"|trust|reject|peer|ident|md5|scram-sha-256|simple|basic|jwt(,.*)?|(mysql_native|caching_sha2|sha256)_password|access_token"
+    r"|127\.0\.0\.1|0\.0\.0\.0|\W*|\*{3}.*|%s|\{[\w.]+\}?|<[\w -]+>|\$\d|(\$[({]|`).*"
+    r"|(\.{0,2}|~|\$\w+)/[a-z\d_./-]*|\S+\.(key|pem|crt|txt|json|conf)|\w+://[^@]*",
+    re.DOTALL,
+)
+"""Matches a switch, a method of authentication, a placeholder, an expression, a path or an address."""
+_ORDINARY_WORD = re.compile(
+    r"postgres(ql)?|mysql|mariadb|redis|mongo(db)?|root|admin|user|guest|test|example|default|pass(word)?|token|app|dev"
+    r"|repl|replica(tion|tor)?|primary|standby|master|leader|follower|majority|cluster|server|data(base)?|local|production|profile"
+    r"|get|put|set|read|write|delete|(re)?start|stop|reload|promote|status",
+    re.IGNORECASE,
+)
+
+
+@lru_cache(maxsize=4096)
+def is_secret_name(name: str) -> bool:
+    """Return whether a variable, an option, a setting or a header with this name holds a secret."""
+    words = _words(name)
+    is_marked = _PASSWORD.search(words) or _OTHER_SECRET.search(words) or _ANY_KEY.search(name)
+    return bool(is_marked) and not _ABOUT_A_SECRET.search(words) and name not in ("PWD", "OLDPWD")
+
+
+def is_password_name(name: str) -> bool:
+    """Return whether a name marks a secret that a person has chosen, and that may thus be a word or a number."""
+    return is_secret_name(name) and bool(_PASSWORD.search(_words(name)))
+
+
+def is_any_key_name(name: str) -> bool:
+    """Return whether a name is secret only because it ends in `key`, which the keys of a store do too."""
+    return is_secret_name(name) and not is_password_name(name) and not _OTHER_SECRET.search(_words(name))
+
+
+def is_secret_field(name: str) -> bool:
+    """Return whether a field of an application's data holds a secret. There, `community` or `pass` is an ordinary name."""
+    return _SECRET_FIELD.search(name) is not None
+
+
+def can_be_secret(value: str, name: str = "password") -> bool:
+    """Return whether a value in the place of a secret is the secret itself, unlike `yes`, `$TOKEN` or a count."""
+    if _NO_VALUE.fullmatch(value) or VARIABLE.fullmatch(value.strip("\"'\\")):
+        return False
+    if re.fullmatch(r"-?\d{1,5}(\.\d+)?", value):
+        return is_password_name(name) and len(value) >= 3
+    return len(value) >= 6 or not is_any_key_name(name)
+
+
+def is_ordinary_word(word: str) -> bool:
+    """Return whether logs and reports have a word anyway, even if it is also a password."""
+    return _ORDINARY_WORD.fullmatch(word) is not None
+
+
+def _words(name: str) -> str:
+    return "_".join(_WORD.findall(name)).lower()

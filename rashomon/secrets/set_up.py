@@ -1,0 +1,187 @@
+"""Learns the secrets in the set-up of a system: its description, its scripts, and the files that they name."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from rashomon.secrets.command_lines import places_in_script
+from rashomon.secrets.names import VARIABLE, can_be_secret, is_any_key_name, is_secret_name
+from rashomon.secrets.redact import also_redact, learn_secrets, learn_variable_names, redact_known
+from rashomon.secrets.text import Place, hide_spans, places_in_text
+
+CONFIGURATION = re.compile(r"\.(cfg|cnf|conf|config|hcl|ini|json|properties|toml|xml|ya?ml)")
+"""Matches the suffix of a configuration file."""
+PROSE_KEYS = ("description", "record_name", "acknowledged", "refused", "missing", "save")
+"""The keys of a description whose values are prose, responses or names."""
+
+_MAX_FILES = 200
+_MAX_READ_BYTES = 256 * 1024
+_PATH = re.compile(r"[\w.~/-]+")
+_HERE = re.compile(r"\$\{?(HERE|PWD)\}?/")
+_COMMENT = re.compile(r"(?<=#) .*")
+_SCRIPT = re.compile(r"(\.(sh|bash|sql|env|txt|acl))?")
+_SHELL = re.compile(r"#!.*\b(ba|da|z)?sh\b")
+_KEY_FILE = re.compile(r"pass|pw|secret|token|key(file)?$|cookie|userlist", re.IGNORECASE)
+_ACCOUNTS = re.compile(r"(admin|user|account|login|password|token|credential)s", re.IGNORECASE)
+"""Matches the heading of a section whose settings may be names with their passwords."""
+_NAME_KEY = r"(?i:user(?:name)?|role|db(?:name)?|database|image|host(?:name)?|name|uuid|cluster.id)"
+_NAMES = re.compile(
+    rf"""(?:(?<!\S)-[uUd] ?|(?<![A-Za-z]){_NAME_KEY}(?:["']? *[=:] *| ))["']?([\w-]+)|://(\w+)[:@]|@([\w-]+)[:\d]*/(\w+)"""
+)
+
+
+def learn_description(data: Any, here: Path, others: Iterable[str] = ()) -> dict[Path, str]:
+    """From now on, redact the secrets of a parsed description, of the files that it names, and of the `others`.
+
+    Return the beginning of each file, which is empty unless it is text.
+    """
+    learn_data(data)
+    settings = _settings(data, "", set())
+    return learn_files("\n".join(value for name, value in settings if name != "data_paths"), here, others)
+
+
+def learn_script(script: str) -> None:
+    """From now on, redact the secrets of a script or a configuration, and the variables that it uses as secrets."""
+    _learn(places_in_script(script), script)
+
+
+def learn_data(data: Any) -> None:
+    """From now on, redact the secrets in parsed YAML or JSON, whose strings may be scripts."""
+    settings = list(dict.fromkeys(_settings(data, "", set())))
+    _learn((Place(0, value, name) for name, value in settings if is_secret_name(name)), "")
+    learn_secrets(names=[value for name, value in settings if re.search(rf"(^|_){_NAME_KEY}$", name)])
+    # One script, because a variable can be set in another string than the one that shows it to be a secret.
+    learn_script("\n".join(value for name, value in settings if not is_secret_name(name)))
+    also_redact((name, value) for name, value in settings if not is_secret_name(name.upper()))
+
+
+def learn_files(text: str, here: Path, others: Iterable[str] = ()) -> dict[Path, str]:
+    """From now on, redact the secrets in the files that a text names, directly or through other files, and in `others`.
+
+    Return the beginning of each file, which is empty unless it is text.
+    """
+    pending = [*_paths_in(text, here), *existing_files(others, here)]
+    content_by_path: dict[Path, str] = {}
+    while pending and len(content_by_path) < _MAX_FILES:
+        if (path := pending.pop(0)) not in content_by_path:
+            content = content_by_path[path] = _read(path)
+            _learn_file(path, content)
+            pending += _paths_in(content, here) if CONFIGURATION.fullmatch(path.suffix) else []
+    return content_by_path
+
+
+def copy_without_secrets(source: Path, target: Path) -> None:
+    """Copy a file of a set-up, with `***` for its secrets. Raises `OSError`."""
+    _learn_file(source, _read(source))
+    text = source.read_bytes().decode("utf-8", "surrogateescape")
+    if "\0" not in text:
+        text = redact_known(_COMMENT.sub(lambda comment: _without_places(comment[0]), text))
+    target.write_bytes(text.encode("utf-8", "surrogateescape"))
+    shutil.copymode(source, target)
+
+
+def _without_places(comment: str) -> str:
+    """Hide the secrets of a comment, which may be an old setting or command."""
+    places = [*places_in_text(comment), *(places_in_script(comment) if " -" in comment else ())]
+    return hide_spans(comment, [(place.start, place.end) for place in places if place.is_literal])
+
+
+def existing_files(names: Iterable[str], here: Path) -> Iterator[Path]:
+    paths = (Path(os.path.normpath(here.absolute() / os.path.expanduser(name))) for name in names)  # noqa: PTH111 (it never raises)
+    return (path for path in paths if os.path.isfile(path) and path.parts[1] not in ("dev", "proc", "sys"))  # noqa: PTH113
+
+
+def names_variables(key: str) -> bool:
+    """Return whether the value under a key is the name of a variable, or a mapping to such names."""
+    return key.endswith(("_variable", "_variables"))
+
+
+def _learn(places: Iterable[Place], text: str) -> None:
+    values: set[str] = set()
+    for place in places:
+        value = re.sub(r"^(Bearer|Basic) ", "", place.value).strip()
+        candidates = [value, value.replace("$$", "$"), re.sub(r"\\(\W)", r"\1", value), *value.splitlines()]
+        if reference := VARIABLE.fullmatch(value):
+            learn_variable_names([reference[1] or reference[2]] if not is_any_key_name(place.name) else [])
+            candidates = [reference["default"] or ""]
+        elif login := re.fullmatch(r"\w+:(?!//)(\S+)", value):
+            candidates.append(login[1])
+        values.update(candidate for candidate in candidates if can_be_secret(candidate, place.name))
+    learn_secrets(values, (name for names in _NAMES.findall(text) for name in names))
+
+
+def _settings(data: Any, name: str, seen: set[tuple[int, str]]) -> Iterator[tuple[str, str]]:
+    """Yield each scalar with its key. The items of a list such as `[redis-cli, -a, VALUE]` are also yielded as one line."""
+    if isinstance(data, dict | list):
+        if (id(data), name) in seen:  # an alias of YAML
+            return
+        seen.add((id(data), name))
+    if names_variables(name):
+        yield from (("password", f"${variable}") for variable in (data.values() if isinstance(data, dict) else [data]))
+    elif isinstance(data, dict):
+        yield from (("name", str(service)) for service in (data if name == "services" else ()))
+        for key, value in data.items():
+            is_account = _ACCOUNTS.fullmatch(name) and isinstance(value, str) and not re.search(_NAME_KEY, str(key))
+            if key not in PROSE_KEYS:
+                yield from _settings(value, "password" if is_account else str(key), seen)
+    elif isinstance(data, list):
+        is_command = any(isinstance(item, str) and item.startswith("-") for item in data)
+        if is_command:
+            yield "", " ".join(f'"{item}"' if " " in str(item) else str(item) for item in data)
+        for item in () if is_command else data:
+            yield from _settings(item, name, seen)
+    elif isinstance(data, str | int) and not isinstance(data, bool):
+        yield name, str(data)
+
+
+def _paths_in(text: str, here: Path) -> Iterator[Path]:
+    return existing_files(dict.fromkeys(_PATH.findall(_HERE.sub("", text))), here)
+
+
+def _read(path: Path) -> str:
+    with suppress(OSError), path.open("rb") as file:
+        content = file.read(_MAX_READ_BYTES)
+        return "" if b"\0" in content else content.decode("utf-8", "replace")
+    return ""
+
+
+def _learn_file(path: Path, content: str) -> None:
+    if path.suffix in (".yaml", ".yml", ".json"):
+        with suppress(yaml.YAMLError, ValueError, RecursionError):
+            learn_data(list(yaml.safe_load_all(content)))
+            return
+    is_program = content.startswith("#!") and not _SHELL.match(content)
+    is_plain = CONFIGURATION.fullmatch(path.suffix) or _SCRIPT.fullmatch(path.suffix) or path.name.startswith(".env")
+    if is_plain and not is_program:
+        learn_script(content)
+        also_redact(re.findall(r"""(?m)^(?:export )?(\w+)=["']?([^\s"']+)""", content))
+        _learn(_accounts(path.stem, content), "")
+    else:
+        _learn((place for place in places_in_text(content) if _is_constant(place, content)), content)
+
+
+def _accounts(file_name: str, content: str) -> Iterator[Place]:
+    """Yield the passwords in a file that holds nothing else, and those in a section such as `[admins]`."""
+    is_key_file = _KEY_FILE.search(file_name) and "=" not in content.rstrip("=\n")
+    section = ""
+    for line in map(str.strip, content.splitlines()):
+        if heading := re.fullmatch(r"\[(.*)\]", line):
+            section = heading[1]
+        elif _ACCOUNTS.fullmatch(section) and (account := re.fullmatch(r"[\w.@-]+ *= *(\S+)", line)):
+            yield Place(0, account[1].strip("\"'"), "password")
+        elif is_key_file and (account := re.fullmatch(r'([^\s#]+)|"\S+" +"(.+)"', line)):
+            yield Place(0, account[1] or account[2], "password")
+
+
+def _is_constant(place: Place, source: str) -> bool:
+    """Return whether a place in a program holds a secret, unlike `token = read()` and `LEADER_KEY = "current"`."""
+    is_string = source[place.start - 1] in "\"'" or source[place.end : place.end + 1] == "@" or "\n" in place.value
+    return is_string and not (is_any_key_name(place.name) and not re.search(r"\d", place.value))

@@ -1,0 +1,119 @@
+"""Finds the places of secrets whose syntax is unambiguous in any text, also in a log or an error message."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from rashomon.secrets.names import NAME_PART, VARIABLE, can_be_secret, is_password_name, is_secret_name
+
+HIDDEN = "***"
+QUOTED = r"""(?:\\?'((?:[^'\n]|'')*?)\\?'(?!')|\\"([^"\n]*?)\\"|"((?:\\.|[^"\\\n])*)")"""
+"""Matches a string, also within another string. The last group that has matched is its content."""
+
+_MAY_HAVE_PLACE = re.compile(rf"{NAME_PART}|@|identified|bearer|begin|hook")
+_NAME = re.compile(
+    r"""(?<![\w.])(?P<name>[A-Za-z_][\w.-]{0,80}+)(?P<quote>\\?["'])?(?P<sign>[ \t]*(?:=>|=(?!=)|:(?![-?=:/]))[ \t]*)"""
+)
+_VALUE = re.compile(rf"""{QUOTED}|["']?((?:(?:Bearer|Basic|Token|ApiKey) +)?(?:\$\{{[^}}\n]*\}}|[^\s"'])+)""")
+_SCHEME = re.compile(r"(?i:Bearer|Basic|Token|ApiKey) +")
+_END_OF_VALUE = re.compile(r"[&;,][\w -]+=|\\[nr]|[,;\\)}\]`]*$")
+_WHOLE_REFERENCE = re.compile(rf"(?:{VARIABLE.pattern}|\{{\w+\}})(?=[&;,\\)}}\]`]|$)")
+_NAME_BY_PATTERN = {
+    re.compile(r"""://[^/\s:@]*:(?!\d+,)([^/\s"]+)@"""): "password",
+    re.compile(r"""(?<![\w:/.@$-])(?!mailto:)[A-Za-z][\w.-]*+:(?!\d{1,5}@)([^\s:/,"']+)@(?!sha256:|\d+\b(?!\.))[\w\[]"""): (
+        "password"
+    ),
+    re.compile(rf"(?i)\bidentified(?: (?:with|via) \S+)? (?:by|using)(?: password)?[ (]+{QUOTED}"): "password",
+    re.compile(rf"(?:\bPASSWORD|(?i:\b(?:role|user) \S+ (?:\w+ )*?password))(?: FOR \S+ =)?[ (]+E?{QUOTED}"): "password",
+    re.compile(r"(?i)<[\w-]*(?:password|passwd|secret|token)>([^<]+)</"): "password",
+    re.compile(r"""https://(?:hooks\.[\w.-]+|[\w./-]*webhook[\w.-]*)/([^\s"']+)"""): "token",
+    re.compile(r"\bBearer +(?![a-z]{1,8}\b(?![-.]\w))([\w.~+/=-]+)"): "token",
+    re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY[A-Z ]*-----\s*(.+?)\s*(?:-----END|\Z)", re.DOTALL): "private_key",
+}  # fmt: skip
+
+
+class Place(NamedTuple):
+    """A part of a text where a secret belongs. It may hold a variable or a placeholder instead."""
+
+    start: int
+    value: str
+    name: str
+    """The name that marks the secret, or else its kind, such as `password`."""
+
+    @property
+    def end(self) -> int:
+        return self.start + len(self.value)
+
+    @property
+    def is_literal(self) -> bool:
+        return can_be_secret(self.value, self.name)
+
+    def moved(self, offset: int) -> Place:
+        return self._replace(start=self.start + offset)
+
+
+def places_in_text(text: str, *, is_prose: bool = True) -> Iterator[Place]:
+    """Yield the places of secrets. In prose, a plain word after a colon is none, as in `invalid token: expired`."""
+    if not _MAY_HAVE_PLACE.search(text.lower()):
+        return
+    for match in _NAME.finditer(text):
+        if is_secret_name(match["name"]) and (place := value_at(text, match.end(), match["name"])):
+            before = text[max(0, match.start() - 200) : match.start()].rpartition("\n")[2]
+            if "_variables: {" not in before and not (is_prose and _is_sentence(text, match, place)):
+                yield place
+    for pattern, name in _NAME_BY_PATTERN.items():
+        yield from places_of(pattern, text, name)
+
+
+def places_of(pattern: re.Pattern[str], text: str, name: str) -> Iterator[Place]:
+    """Yield the last group of each match."""
+    for match in pattern.finditer(text):
+        group = match.lastindex or 0
+        yield Place(match.start(group), match[group], name)
+
+
+def value_at(text: str, position: int, name: str) -> Place | None:
+    """Return the value that begins at a position, without its quotes and without the punctuation of the text around it."""
+    if not (match := _VALUE.match(text, position)):
+        return None
+    group = match.lastindex or 0
+    start, value = match.start(group), match[group]
+    if scheme := _SCHEME.match(value):
+        start, value = start + scheme.end(), value[scheme.end() :]
+    if group == _VALUE.groups:
+        if reference := _WHOLE_REFERENCE.match(value):
+            value = reference[0]
+        elif value.startswith(("[", "{")):
+            return None
+        else:
+            value = _END_OF_VALUE.split(value)[0]
+    return Place(start, value, name)
+
+
+def _is_sentence(text: str, name: re.Match[str], place: Place) -> bool:
+    is_word = place.start == name.end() and place.value.rstrip(".:").isalpha()
+    is_last = text[place.end : place.end + 1] in ("", "\r", "\n", ",", "}")
+    return is_word and name["sign"].startswith(": ") and not (is_last and is_password_name(name["name"]))
+
+
+def merged(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+    """Return spans in order, with those that overlap joined."""
+    result: list[tuple[int, int]] = []
+    for start, end in sorted(spans):
+        if result and start <= result[-1][1]:
+            result[-1] = (result[-1][0], max(end, result[-1][1]))
+        else:
+            result.append((start, end))
+    return result
+
+
+def hide_spans(text: str, spans: Iterable[tuple[int, int]]) -> str:
+    """Replace parts of a text, which may overlap, with `***`."""
+    parts: list[str] = []
+    position = 0
+    for start, end in merged(spans):
+        parts.append(text[position:start])
+        position = end
+    return HIDDEN.join([*parts, text[position:]])

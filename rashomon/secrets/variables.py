@@ -1,0 +1,117 @@
+"""Replaces the secrets in shell commands by variables, so that bash still gives each program the same words and input."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from itertools import count
+from typing import NamedTuple
+
+from rashomon.secrets.known import KnownSecrets
+from rashomon.secrets.text import merged
+
+_VARIABLE = "RASHOMON_PASSWORD"
+"""The variable for the first secret. No program reads it by itself, unlike `PGPASSWORD`. Later secrets get a number."""
+
+_SPECIAL = re.compile(r"""[\\$`"']""")
+_SYNTAX = re.compile(
+    r"""\\.|(?P<single>\$'(?:\\.|[^'\\])*'|'[^']*')|(?<![^\s;])#[^\n]*|<<<|"|\$?\(|\)|\n"""
+    r"""|<<-?[ \t]*(?P<delimiter>[^\s;&|<>()]+)""",
+    re.DOTALL,
+)
+_SYNTAX_IN_DOUBLE_QUOTES = re.compile(r"""\\.|"|\$\(""", re.DOTALL)
+
+
+class UnclearSecret(Exception):
+    """The shell would change a secret, so its value is not the text that was typed."""
+
+    def __init__(self, secret: str) -> None:
+        super().__init__()
+        self.secret = secret
+
+
+class _Literal(NamedTuple):
+    """A part of a command in which the shell expands nothing: a string in single quotes, or a here-document."""
+
+    start: int
+    end: int
+    delimiter: re.Match[str] | None = None
+    """The redirection whose quoted delimiter makes a here-document literal."""
+
+
+class PasswordVariables:
+    """Gives each secret a variable. `other_text` has the names that are taken."""
+
+    def __init__(self, secrets: KnownSecrets, other_text: str = "") -> None:
+        self._secrets = secrets
+        names = (f"{_VARIABLE}_{number}" if number > 1 else _VARIABLE for number in count(1))
+        self._free_names = (name for name in names if not re.search(rf"\b{name}\b", other_text))
+        self.by_secret: dict[str, str] = {}
+
+    def substitute(self, command: str) -> str:
+        """Return a command with variables in place of its secrets. Raises `UnclearSecret`."""
+        literals = list(_literals(command))
+        replacement_by_span: dict[tuple[int, int], str] = {}
+        for start, end in merged(self._secrets.spans(command)):
+            secret = command[start:end]
+            literal = next((part for part in literals if part.start <= start and end <= part.end), None)
+            if command.endswith("$'", 0, literal.start) if literal else _SPECIAL.search(secret):
+                raise UnclearSecret(secret)
+            if secret not in self.by_secret:
+                self.by_secret[secret] = next(self._free_names)
+            reference = f"${{{self.by_secret[secret]}}}"
+            if literal is None:
+                replacement_by_span[start, end] = reference
+            elif literal.delimiter:
+                replacement_by_span |= _as_expanding(command, literal, literal.delimiter)
+                replacement_by_span[start, end] = reference
+            else:  # leave the single quotes, without an empty string at either end
+                start, before = (start - 1, "") if start == literal.start else (start, "'")
+                end, after = (end + 1, "") if end == literal.end else (end, "'")
+                replacement_by_span[start, end] = f'{before}"{reference}"{after}'
+        return _replaced(command, replacement_by_span)
+
+
+def _literals(command: str) -> Iterator[_Literal]:
+    nesting: list[str] = []
+    redirections: list[re.Match[str]] = []
+    position = 0
+    while token := (_SYNTAX_IN_DOUBLE_QUOTES if nesting[-1:] == ['"'] else _SYNTAX).search(command, position):
+        position = token.end()
+        if token.lastgroup == "single":
+            yield _Literal(command.index("'", token.start()) + 1, position - 1)
+        elif token.lastgroup == "delimiter":
+            redirections.append(token)
+        elif token[0] in ('"', ")") and nesting[-1:] == [token[0]]:
+            nesting.pop()
+        elif token[0] in ('"', "(", "$("):
+            nesting.append('"' if token[0] == '"' else ")")
+        while token[0] == "\n" and redirections:
+            redirection = redirections.pop(0)
+            word = _without_quotes(redirection["delimiter"])
+            if last_line := re.compile(rf"^\t*{re.escape(word)}$\n?", re.MULTILINE).search(command, position):
+                if word != redirection["delimiter"]:
+                    yield _Literal(position, last_line.start(), redirection)
+                position = last_line.end()
+
+
+def _as_expanding(command: str, document: _Literal, redirection: re.Match[str]) -> dict[tuple[int, int], str]:
+    """Return the replacements after which a here-document expands variables, but still has the same content."""
+    special = re.compile(r"[\\$`]").finditer(command, document.start, document.end)
+    escapes = {character.span(): f"\\{character[0]}" for character in special}
+    return {redirection.span("delimiter"): _without_quotes(redirection["delimiter"]), **escapes}
+
+
+def _without_quotes(word: str) -> str:
+    return re.sub(r"""["'\\]""", "", word)
+
+
+def _replaced(command: str, replacement_by_span: Mapping[tuple[int, int], str]) -> str:
+    """Apply the replacements, apart from those within a longer one."""
+    parts: list[str] = []
+    position = 0
+    for start, end in sorted(replacement_by_span, key=lambda span: (span[0], -span[1])):
+        if start >= position:
+            parts += [command[position:start], replacement_by_span[start, end]]
+            position = end
+    return "".join([*parts, command[position:]])
