@@ -23,7 +23,7 @@ LOGIN: dict[str, Any] = {}
 """Further arguments of each connection, such as `password`."""
 
 
-class CommitUnknown(Exception):
+class TransactionExpired(Exception):
     """The server has reported a rollback for a transaction that may have committed."""
 
 
@@ -172,7 +172,7 @@ class PostgreSQL(ResponseTimeouts):
 
 @contextmanager
 def committing() -> Iterator[None]:
-    """Raise `CommitUnknown` if the commit in the block fails because the transaction has "expired".
+    """Raise `TransactionExpired` if the commit in the block fails because the transaction has "expired".
 
     YugabyteDB says that of every transaction that it no longer knows, even if the transaction has committed.
     """
@@ -180,7 +180,7 @@ def committing() -> Iterator[None]:
         yield
     except errors.SerializationFailure as error:
         if "expired" in str(error).lower():
-            raise CommitUnknown(" ".join(str(error).split())) from error
+            raise TransactionExpired(" ".join(str(error).split())) from error
         raise
 
 

@@ -86,5 +86,5 @@ def test_a_transaction_that_has_expired_at_commit_may_have_committed(monkeypatch
     client = getattr(postgresql_url, name)()
     client.options = OPTIONS | {"url": "postgresql://localhost", "table": "kv", "login": {}, "has_links": False}
     client.connect("n1", 1)
-    with closing(client), pytest.raises(client.not_done if is_certain else postgresql_client.CommitUnknown):
+    with closing(client), pytest.raises(client.not_done if is_certain else postgresql_client.TransactionExpired):
         client.transaction(APPEND)
