@@ -15,7 +15,7 @@ from pydantic import ValidationError
 
 from rashomon.harness.api.machine import public_errors, require_abilities, using_machine
 from rashomon.harness.campaign.case_names import matching_cases, without_seed
-from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campaign
+from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campaign, reject_ignored_overrides
 from rashomon.harness.campaign.locate import builtin_campaigns, find_campaign, is_campaign_file
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.clusters.capabilities import assuming_namespaces
@@ -69,6 +69,7 @@ def run(
     __tracebackhide__ = True  # for pytest
     overrides = make_overrides(seed, cluster, duration_seconds, replicas)
     cases, directory = load_cases(campaign, Path(), overrides, only, Path(results))
+    reject_ignored_overrides(overrides, cases)
     return run_cases(cases, directory, Path(results))
 
 

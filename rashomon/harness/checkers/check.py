@@ -115,8 +115,8 @@ def check(
       transactions, pass an isolation level such as "serializable", or "isolation" to find the strongest levels that the
       history satisfies.
     - `format`: the format of a history file. The default, "auto", detects it.
-    - `initial`: the initial value of a register or of every key, or the first revision of a store. Ignored if `model`
-      is an object.
+    - `initial`: the initial value of a register or of every key, or the first revision of a store. Not allowed if
+      `model` is an object.
     - `limits`: the time and memory limits, by default 60 seconds and 1024 MB. Reading the history does not count
       against them.
     - `jobs`: the number of keys to check in parallel. By default, one process per CPU is used when that is faster.
@@ -185,8 +185,9 @@ class _HistoryCheck:
 
     def _level(self, has_transactions: Callable[[], bool]) -> str | None:
         level = _isolation_level(self.model, self.consistency, has_transactions)
-        if level and self.meanings:
-            raise BadInput("--means does not apply to transactions: remove it")
+        used = {"--means": self.meanings, "--nil-is-unknown": self.nil_is_unknown, "--linearization": self.wants_order}
+        if level and (flag := next(filter(used.get, used), None)):
+            raise BadInput(f"{flag} does not apply to transactions: remove it")
         return level
 
     def of_list(self, history: PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation]) -> Result:
@@ -461,6 +462,8 @@ def _make_model(model: Model | type[Model] | str, initial: Any, initial_of_forma
     format.
     """
     if isinstance(model, Model):
+        if initial is not None:
+            raise BadInput("`initial` has no effect on a model object: pass it to the model's constructor instead")
         return model
     if isinstance(model, str):
         uses_format_default = initial is None and traits_by_name(model).has_initial_value

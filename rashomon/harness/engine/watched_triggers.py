@@ -182,7 +182,7 @@ class _WatchingStream(TriggeredStream):
         except (ClusterError, OSError) as error:
             problem = str(error)
         if not self._injected:
-            self._history.append(never_triggered(self._why_never(problem)))
+            self._history.append({**never_triggered(self._why_never(problem)), "is_essential": True})
         elif problem:
             self._history.note(f"{self._faults} can no longer be triggered: {problem}")
 

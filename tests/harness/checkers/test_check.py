@@ -248,6 +248,8 @@ def test_an_initial_value() -> None:
     assert check(history).verdict == "violation"
     assert check(history, initial=0).verdict == "valid"
     assert check(history, "register", initial=0).verdict == "valid"
+    with pytest.raises(BadInput, match="`initial` has no effect on a model object"):
+        check(history, Register(), initial=0)
     with pytest.raises(BadInput, check=message_contains(snapshot("the model counter takes no initial value"))):
         check(operations(("add", 1, None)), "counter", initial=0)
 
@@ -753,3 +755,10 @@ def test_reads_that_were_called_with_their_result(tmp_path: Path) -> None:
 def test_the_suggested_initial_value_can_be_pasted_into_a_shell() -> None:
     result = check([{"process": 0, "f": "read", "result": "a b", "call": 0, "return": 1}], "register", literal=True)
     assert """--initial '"a b"'""" in result.findings[0].sentence
+
+
+@pytest.mark.parametrize("option", ["linearization", "nil_is_unknown"])
+def test_an_option_without_effect_on_transactions_is_rejected(option: str) -> None:
+    history = [{"process": 0, "f": "txn", "type": kind, "value": [["w", "x", 1]]} for kind in ("invoke", "ok")]
+    with pytest.raises(BadInput, match=f"--{option.replace('_', '-')} does not apply to transactions"):
+        check(history, "serializable", **{option: True})

@@ -48,6 +48,14 @@ def test_a_flood_of_lines_with_a_secret_causes_one_fault_at_a_time(tmp_path: Pat
     assert not [file for file in (tmp_path / "run").rglob("*.*") if "correct horse" in file.read_text()]
 
 
+def test_another_fault_does_not_make_up_for_a_trigger_that_never_fires(tmp_path: Path) -> None:
+    both = [{"pause": {"at_seconds": [0], "for_seconds": 0.1}}, {"kill": {"trigger": {"log": "misspelled"}}}]
+    results, _ = run_until(tmp_path, lambda history: completed(history, "heal"), faults={"both": both})
+    (check,) = [check for check in results["checks"] if check["checker"] == "faults"]
+    assert (check["verdict"], check["statistics"]["verified"]) == ("unknown", 1)
+    assert check["sentence"].startswith("kill was never triggered")
+
+
 def test_triggers_that_never_fire_list_the_observed_events(tmp_path: Path) -> None:
     triggers = [
         {"log": "snapshot saved"},
