@@ -84,7 +84,7 @@ def _reject_missing_uploads(description: Description, document: Document) -> Non
 
 def _client_of(description: Description, path: Path, source: ClientClass | None) -> ClientInterface:
     if description.http is not None:
-        return DescribedHttpClient(path, description.http)
+        return DescribedHttpClient(path, description.http, description.addresses)
     if description.command is not None:
         return CommandClient(path, description.command)
     if description.sql is not None:

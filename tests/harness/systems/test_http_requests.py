@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import email
 import json
+import socket
 import ssl
 import time
 from contextlib import ExitStack, suppress
@@ -17,7 +18,7 @@ from rashomon.flows.steps import StepFailed, StepSender, WrittenSteps
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.flow_trials import PlannedRequest
 from rashomon.harness.runs.directories import referenced_files
-from rashomon.harness.systems.executables import http_operations, http_requests, templates
+from rashomon.harness.systems.executables import http_connection, http_operations, http_requests, templates
 from rashomon.harness.systems.external_client import OperationFormat
 from rashomon.harness.systems.http.steps import redact_url
 from tests.support.http_service import call, described, exchange, self_signed, service, session_of
@@ -199,6 +200,32 @@ def test_https_with_a_self_signed_certificate(start, tmp_path, version):
     new_trial, _ = start(flow("request: POST /act", "tls: true\nheaders: {Host: shop.example}"), handle, context)
     assert new_trial().observe()["show"].body == {"id": 7}
     assert names == {"shop.example"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("address", "headers", "is_trusted", "is_sent"),
+    [
+        ("test", {}, False, False),
+        ("other", {}, True, False),
+        ("test", {}, True, True),
+        ("[::1]", {"Host": "test"}, True, True),
+    ],
+)
+def test_a_running_server_gets_no_request_without_a_trusted_certificate(
+    tmp_path, monkeypatch, address, headers, is_trusted, is_sent
+):
+    monkeypatch.setattr(http_connection, "_tls_context", http_connection._tls_context.__wrapped__)
+    monkeypatch.setattr(
+        socket, "getaddrinfo", lambda host, *rest, lookup=socket.getaddrinfo: lookup("127.0.0.1", *rest)
+    )
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / ("cert.pem" if is_trusted else "missing.pem")))
+    http = f"tls: true\nheaders: {headers}\noperations: {{look: {{request: GET /}}}}"
+    with service(created, self_signed(tmp_path)) as server:
+        system = described(tmp_path, http, server.server_port, run="", addresses=[f"{address}:443"])
+        with session_of(system, host="n1") as session:
+            response = call(session, "look")
+    assert (bool(server.requests), "SSL_CERT_FILE" in str(response)) == (is_sent, not is_sent)
 
 
 @pytest.mark.slow

@@ -92,10 +92,13 @@ class DeadlineConnection(HTTPConnection):
     response_class = _FinalResponse
     sock: Any
 
-    def __init__(self, host: str, port: int, tls_name: str = "") -> None:
-        """With `tls_name`, the connection uses TLS, and asks the server for that host name."""
+    def __init__(self, host: str, port: int, tls_name: str = "", verifies: bool = False) -> None:
+        """With `tls_name`, the connection uses TLS, and asks the server for that host name. If it `verifies`, the server
+        needs a trusted certificate for that name.
+        """
         super().__init__(host, port)
         self._tls_name = tls_name
+        self._verifies = verifies
         if tls_name:
             self.default_port = 443
 
@@ -127,10 +130,12 @@ class DeadlineConnection(HTTPConnection):
         self.timeout = _seconds_until(deadline)
         self.connect()
         try:
-            self.sock = _tls_context(max_version).wrap_socket(self.sock, server_hostname=self._tls_name)
+            self.sock = _tls_context(max_version, self._verifies).wrap_socket(self.sock, server_hostname=self._tls_name)
         except OSError as error:
             self.close()
             hint = f"; if port {self.port} serves plain HTTP, remove `tls`" if "WRONG_VERSION" in str(error) else ""
+            if "CERTIFICATE_VERIFY_FAILED" in str(error):
+                hint = "; name a private certificate's file in SSL_CERT_FILE, and its host in `addresses` or a `Host` header"
             raise ConnectionError(f"the TLS handshake failed ({error}){hint}") from None
 
     def exchange(self, method: str, path: str, body: bytes | None, headers: dict[str, bytes]) -> ServiceResponse:
@@ -150,13 +155,16 @@ class DeadlineConnection(HTTPConnection):
 
 
 @cache
-def _tls_context(max_version: str) -> Any:
-    """Return a context that accepts any certificate, because clients reach a replica as `n1`, and not by its public name."""
+def _tls_context(max_version: str, verifies: bool) -> Any:
+    """Return a context for connections. A replica that the test has started needs no proof of its identity."""
     import ssl
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
+    if verifies:
+        context.load_default_certs()
+    else:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     context.maximum_version = ssl.TLSVersion[max_version]
     context.sslsocket_class = type("DeadlineTlsSocket", (_DeadlineSocket, ssl.SSLSocket), {})
     return context

@@ -97,11 +97,11 @@ class UserRequests:
 
     def _connection_to(self, host: str) -> DeadlineConnection:
         if host not in self._connection_by_host:
-            tls_name = ""
+            tls_name, remote_host = "", self._options.get("remote_hosts", {}).get(host)
             if self._options["tls"]:
                 public = _header(self.headers({}, self._options["options"]), "host")
-                tls_name = urlsplit(f"//{public}").hostname or host
-            self._connection_by_host[host] = DeadlineConnection(host, self._port_of(host), tls_name)
+                tls_name = urlsplit(f"//{public}").hostname or remote_host or host
+            self._connection_by_host[host] = DeadlineConnection(host, self._port_of(host), tls_name, bool(remote_host))
         return self._connection_by_host[host]
 
     def _port_of(self, host: str) -> int:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 from rashomon.harness.checkers.text.client_advice import HTTP_ADVICE
 from rashomon.harness.history.functions import DELETE
@@ -20,10 +21,11 @@ class DescribedHttpClient(ClientInterface):
     shows_responses = True
     advice = HTTP_ADVICE
 
-    def __init__(self, path: Path, http: HttpDescription) -> None:
-        """`path` is that of the description."""
+    def __init__(self, path: Path, http: HttpDescription, addresses: Sequence[str] = ()) -> None:
+        """`path` and `addresses` are those of the description."""
         self._path = path
         self._http = http
+        self._addresses = addresses
         self.client_name = f"`http` of {path.name}"
         self.methods = frozenset(http.operations)
         self.is_learned = http.learned
@@ -45,4 +47,8 @@ class DescribedHttpClient(ClientInterface):
     def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
         directory = str(self._path.parent) if self._http.file_paths else ""
         client_class = f"{EXECUTABLES_DIRECTORY / 'http_operations.py'}:HttpOperations"
-        return client_class, {**self._http.for_client(), "options": options, "directory": directory}
+        arguments = {**self._http.for_client(), "options": options, "directory": directory}
+        if self._addresses:  # the names that their certificates must have
+            hosts = (urlsplit(f"//{address}").hostname for address in self._addresses)
+            arguments["remote_hosts"] = {f"n{number}": host for number, host in enumerate(hosts, 1)}
+        return client_class, arguments

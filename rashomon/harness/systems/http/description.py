@@ -57,8 +57,8 @@ class HttpDescription(BaseModel):
     )
     tls: bool = Field(
         default=False,
-        description="Whether the port serves HTTPS. Certificates are not verified, so they can be self-signed. A `Host` in "
-        "`headers` is also the server name of the handshake.",
+        description="Whether the port serves HTTPS. Certificates are verified only with `addresses`. A `Host` in "
+        "`headers` is also the server name of the handshake, and of the certificate.",
     )
     operations: dict[str, HttpOperation] = Field(
         default={},
