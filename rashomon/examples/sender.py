@@ -74,7 +74,6 @@ class ExampleSender:
         """`likely_ports` has the candidates for each replica, or for all, with the most likely port first."""
         self._system = type("Draft", (_SystemOfDraft, load_external_system(draft)), {})()
         self._system.has_port = self._find_port
-        self._system.client_kind.is_guessed = True
         self._cluster = make_cluster("local", self._system.detached_cluster(None, None)[1], self._system)
         self.replicas = self._cluster.replicas
         self._likely_ports = {

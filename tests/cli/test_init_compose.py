@@ -345,10 +345,9 @@ def test_the_campaign_kills_workers_and_brokers() -> None:
         ]
     ),
 )
-def test_access_to_the_engine_gets_a_warning(keys: str, is_warned: bool, caplog: pytest.LogCaptureFixture) -> None:
+def test_access_to_the_engine_gets_a_warning(keys: str, is_warned: bool) -> None:
     output = said(f"api: {{build: ., ports: [80]}}\nagent: {{image: example/agent, {keys}}}")
     assert ("Warning: agent mounts the container engine's socket" in output) is is_warned
-    assert caplog.text.count("agent mounts the container engine's socket") == is_warned  # from loading the campaign
 
 
 @pytest.mark.parametrize(

@@ -70,8 +70,6 @@ class ClientInterface(ABC):
     """The Compose service whose files the client needs, or ""."""
     private_directory: Path | None = None
     """The directory in which the client runs a program of this machine. Such a program gets a private view of all files."""
-    is_guessed = False
-    """Whether the client tries the examples of a manual, which the user has not reviewed as a description."""
     advice: ClientAdvice = CLASS_ADVICE
     """The questions that help to rule out the client as the cause of a finding."""
     drivers: Sequence[Software] = ()

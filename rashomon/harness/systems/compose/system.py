@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import logging
 import re
 import shutil
 import subprocess
@@ -11,7 +10,7 @@ from collections import ChainMap
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache, cached_property
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Self
 
@@ -39,11 +38,6 @@ IMAGE = "image"
 """The key in an upgrade's `to` that replaces the image of its targets, unless the description has such an option."""
 
 
-@cache
-def _warn_once(path: Path, warning: str) -> None:
-    logging.getLogger(__name__).warning("warning: %s: %s", path.name, warning)
-
-
 class ComposeSystem(ExternalSystem):
     """The base class of systems that run as a Compose project."""
 
@@ -63,15 +57,8 @@ class ComposeSystem(ExternalSystem):
         return self.description.ready_seconds if is_stated else _DEFAULT_READY_SECONDS
 
     def preview(self) -> ComposeFile:
-        """Return the services of the compose file, without validating it.
-
-        Every command calls this method before a start, so it also warns of services that a test cannot isolate.
-        """
-        file = preview_compose_file(self.compose_path, self.description.replicas, self.option_variables)
-        for name, keys in file.services.items():
-            if warning := ComposeService(name, keys).socket_warning:
-                _warn_once(file.path, warning)
-        return file
+        """Return the services of the compose file, without validating it."""
+        return preview_compose_file(self.compose_path, self.description.replicas, self.option_variables)
 
     def read_compose_file(self, shared: Path) -> ComposeFile:
         """Return the resolved compose file. `shared` is the directory of `setup`. Raises `ClusterError`."""

@@ -324,8 +324,8 @@ def test_pytest_runs_a_campaign_and_skips_a_driven_cluster(machine, store):
         "def test_driven(rashomon_cluster):\n"
         "    rashomon_cluster('store.yaml')\n"
     )
-    output, _ = machine.run(store, "-rs", module="pytest")
-    assert "2 passed, 1 skipped" in output and NOTICE in output
+    output, errors = machine.run(store, "-rs", "--capture=no", module="pytest")
+    assert "2 passed, 1 skipped" in output and NOTICE in output and errors.count(NOTICE) == 1
     assert "a Python program cannot drive this Compose project, because the Docker engine does not share" in output
 
 

@@ -40,7 +40,7 @@ class OutsideAccess(NamedTuple):
     """The entry of `outside_hosts` that allows the access."""
     description: str
     """A predicate for the service, such as `has network_mode: host`."""
-    remedy: str = "remove that"
+    remedy: str = "remove that setting"
 
 
 def check_outside_access(file: ComposeFile, allowed: Sequence[str]) -> list[OutsideAccess]:
