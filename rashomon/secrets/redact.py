@@ -5,13 +5,15 @@ The secrets come from the environment, which programs under test inherit, from t
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from tempfile import TemporaryFile
+from typing import IO, BinaryIO, NamedTuple
 
 from rashomon.secrets.known import MIN_SECRET_LENGTH, KnownSecrets, spellings
 from rashomon.secrets.names import can_be_secret, is_secret_name
@@ -36,6 +38,7 @@ class _Knowledge:
         self.with_environment: KnownSecrets | None = None
         self.issued_by_start: dict[str, set[str]] = {}
         """The secrets from responses, by their first characters. There can be thousands, too many for one pattern."""
+        self.journals: set[IO[bytes]] = set()
 
 
 _knowledge = _Knowledge()
@@ -67,6 +70,8 @@ def learn_secrets(values: Iterable[str] = (), names: Iterable[str] = ()) -> None
     with _knowledge.lock:
         _knowledge.stated = _knowledge.stated.plus(more.values, more.names)
         _knowledge.with_environment = None
+    if _knowledge.journals:
+        _write_to_journals(LearnedSecrets(known_secrets(), []))
 
 
 def learn_variable_names(names: Iterable[str]) -> None:
@@ -96,8 +101,48 @@ def learn_from_other_process(learned: LearnedSecrets) -> None:
 
 
 def _add_issued(secrets: Iterable[str]) -> None:
-    for secret in secrets:
-        _knowledge.issued_by_start.setdefault(secret[:MIN_SECRET_LENGTH], set()).add(secret)
+    issued = _knowledge.issued_by_start
+    new = [secret for secret in secrets if secret not in issued.get(secret[:MIN_SECRET_LENGTH], ())]
+    for secret in new:
+        issued.setdefault(secret[:MIN_SECRET_LENGTH], set()).add(secret)
+    if new:
+        _write_to_journals(LearnedSecrets(KnownSecrets(), new))
+
+
+@contextmanager
+def journal_of_secrets() -> Iterator[int]:
+    """Yield the descriptor of a nameless file with all secrets, including those that are learned within the block.
+
+    A child process that inherits it can hide them after this process has been killed. See `learn_from_journal`.
+    """
+    with TemporaryFile("a+b", buffering=0) as journal:
+        with _knowledge.lock:
+            _knowledge.journals.add(journal)
+        try:
+            _write_to_journals(learned_secrets()._replace(stated=known_secrets()))
+            yield journal.fileno()
+        finally:
+            with _knowledge.lock:
+                _knowledge.journals.discard(journal)
+
+
+def _write_to_journals(learned: LearnedSecrets) -> None:
+    line = f"{json.dumps([[*learned.stated.values], [*learned.stated.names], learned.issued])}\n".encode()
+    with _knowledge.lock:
+        for journal in [*_knowledge.journals]:
+            with suppress(OSError):
+                if journal.write(line) == len(line):
+                    continue
+            _knowledge.journals.discard(journal)  # the disk is full
+            journal.truncate(0)
+
+
+def learn_from_journal(descriptor: int) -> bool:
+    """Learn the secrets of the process that kept a `journal_of_secrets`. Returns False if the journal is unusable."""
+    *lines, _ = os.pread(descriptor, os.fstat(descriptor).st_size, 0).split(b"\n")
+    for values, names, issued in map(json.loads, lines):
+        learn_from_other_process(LearnedSecrets(KnownSecrets().plus(values, names), issued))
+    return bool(lines)
 
 
 def _secrets_of_variables(variables: Iterable[tuple[str, str]]) -> Iterator[str]:

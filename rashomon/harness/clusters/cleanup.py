@@ -12,9 +12,12 @@ from pathlib import Path
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, record_files, records, waiting_lock
+from rashomon.harness.clusters.rescued_logs import lacks_logs, rescue_logs
+from rashomon.harness.clusters.waiting import wait_until
 
 LOCK_WAIT_SECONDS = 60.0
 """How long `clean_up` waits for another command that is cleaning up."""
+_GUARD_SECONDS = 10.0
 
 
 def clean_up() -> list[str]:
@@ -62,6 +65,7 @@ def _clean_up_run(record: ClusterRecord, pid: int) -> str:
 
 
 def _stop_processes(record: ClusterRecord) -> str:
+    wait_until(lambda: not lacks_logs(record.facts), _GUARD_SECONDS)  # the guard process is saving them
     stopped = record.stop_children()  # usually none, because the guard process has already stopped them
     return f"stopped {stopped} processes and removed their data" if stopped else "removed its data"
 
@@ -69,6 +73,7 @@ def _stop_processes(record: ClusterRecord) -> str:
 def _repair_containers(record: ClusterRecord) -> str:
     from rashomon.harness.clusters.container_repair import clean_up_containers  # needs the docker SDK
 
+    rescue_logs(record.facts, record.data, are_containers_built_in=True)
     return clean_up_containers(record.facts)
 
 

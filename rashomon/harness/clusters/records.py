@@ -28,6 +28,7 @@ from typing import IO, Any
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.harness.clusters.process_ids import ProcessId, find_marked, identify, is_alive, kill
+from rashomon.harness.clusters.rescued_logs import LOGS, logs_of_run
 from rashomon.harness.files import write_atomically
 
 CONTROLLER = "controller"
@@ -79,7 +80,7 @@ class ClusterRecord:
     @classmethod
     def begin(cls, kind: str, **facts: Any) -> ClusterRecord:
         """Write the record of a cluster that this process is about to start."""
-        facts["folder"] = current_directory()
+        facts |= {"folder": current_directory(), LOGS: logs_of_run.get()}
         record = cls(f"{kind}-{os.getpid()}-{secrets.token_hex(4)}", kind, identify(os.getpid()), facts=facts)
         record.save()
         return record

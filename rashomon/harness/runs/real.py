@@ -28,6 +28,7 @@ from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.machine_usage import free_memory
 from rashomon.harness.clusters.networks.outside import describe_unobserved
 from rashomon.harness.clusters.process_ids import allow_open_files
+from rashomon.harness.clusters.rescued_logs import rescuing_logs_to
 from rashomon.harness.engine.idle_time import PhasesWithoutIdleTime
 from rashomon.harness.engine.monitor import (
     Leaders,
@@ -138,7 +139,7 @@ class RealRun:
                 disks.restart_archive = self._record.restart_archive
         if system.runs_scripts:
             cluster.scripts.interrupt = self.interrupt
-        with cluster:
+        with rescuing_logs_to(self.directory / "logs"), cluster:
             self._record.proxy = cluster.network.proxy_server
             if cluster.restriction:
                 self._record.note(cluster.restriction)

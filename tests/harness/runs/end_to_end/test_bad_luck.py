@@ -126,6 +126,7 @@ def test_any_command_cleans_up_after_a_killed_harness(trial: Trial) -> None:
     assert code == 0, output
     assert output.count("cleaned up after a run that was killed") == 1
     trial.assert_nothing_left(started)
+    assert "listening on" in (trial.run_directory() / "logs" / "n1.log").read_text()
 
     code, output = trial.run("report", str(trial.run_directory()))
     assert code == 0, output
