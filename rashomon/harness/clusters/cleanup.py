@@ -7,13 +7,16 @@ them, and restored to a healthy state otherwise.
 
 from __future__ import annotations
 
+import sys
+from contextlib import suppress
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, record_files, records, waiting_lock
-from rashomon.harness.clusters.rescued_logs import lacks_logs, rescue_logs
+from rashomon.harness.clusters.rescued_logs import lacks_logs
 from rashomon.harness.clusters.waiting import wait_until
+from rashomon.secrets.redact import learn_from_journal
 
 LOCK_WAIT_SECONDS = 60.0
 """How long `clean_up` waits for another command that is cleaning up."""
@@ -71,9 +74,12 @@ def _stop_processes(record: ClusterRecord) -> str:
 
 
 def _repair_containers(record: ClusterRecord) -> str:
-    from rashomon.harness.clusters.container_repair import clean_up_containers  # needs the docker SDK
+    from rashomon.harness.clusters.container_repair import (  # needs the docker SDK
+        clean_up_containers,
+        rescue_container_logs,
+    )
 
-    rescue_logs(record.facts, record.data, are_containers_built_in=True)
+    rescue_container_logs(record)
     return clean_up_containers(record.facts)
 
 
@@ -113,5 +119,15 @@ def _remove_unreadable() -> list[str]:
     return sentences
 
 
-if __name__ == "__main__":
+def _continue_guard(record: Path, journal: int) -> None:
+    """Finish the work of the guard of a Compose project, whose arguments these are."""
+    from rashomon.harness.clusters.container_repair import rescue_container_logs  # needs the docker SDK
+
+    if learn_from_journal(journal):
+        with suppress(FileNotFoundError):
+            rescue_container_logs(ClusterRecord.load(record))
     clean_up()
+
+
+if __name__ == "__main__":
+    _continue_guard(Path(sys.argv[1]), int(sys.argv[2]))

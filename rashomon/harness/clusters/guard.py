@@ -68,7 +68,6 @@ def start_guard(record: ClusterRecord) -> Guard:
 def main() -> None:
     while os.read(0, 4096):
         pass
-    knows_secrets = learn_from_journal(int(sys.argv[2]))
     for _ in range(2):
         path = Path(sys.argv[1])
         try:
@@ -79,13 +78,13 @@ def main() -> None:
         if record.owner is None:  # left running on purpose
             return
         record.stop_children()
-        if knows_secrets:
+        if "compose_project" not in record.facts and learn_from_journal(int(sys.argv[2])):
             rescue_logs(record.facts, record.data)
         time.sleep(_START_SECONDS)
     # Free the memory now, since the next command may not run for a long time.
     shutil.rmtree(record.memory, ignore_errors=True)
     if "compose_project" in record.facts:  # containers keep running until they are removed
-        os.execv(sys.executable, [sys.executable, "-m", "rashomon.harness.clusters.cleanup"])
+        os.execv(sys.executable, [sys.executable, "-m", "rashomon.harness.clusters.cleanup", *sys.argv[1:]])
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ The guard of a local cluster does this, because it has the secrets that the logs
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
@@ -31,11 +31,12 @@ def rescuing_logs_to(directory: Path) -> Iterator[None]:
 
 def lacks_logs(facts: Mapping[str, Any]) -> bool:
     """Return whether a cluster's run still exists, and has no logs."""
-    return bool(logs := facts.get(LOGS)) and Path(logs).parent.is_dir() and not Path(logs).exists()
+    logs: str = facts.get(LOGS, "")
+    return bool(logs) and Path(logs).parent.is_dir() and not Path(logs).exists()
 
 
-def rescue_logs(facts: Mapping[str, Any], data: Path, are_containers_built_in: bool = False) -> None:
-    """Save the logs of a cluster's processes, which are in `data`, and those of its containers."""
+def rescue_logs(facts: Mapping[str, Any], data: Path, save_others: Callable[[Path], None] | None = None) -> None:
+    """Save the logs of a cluster's processes, which are in `data`. `save_others` adds further logs to a directory."""
     if not lacks_logs(facts):
         return
     logs = Path(facts[LOGS])
@@ -44,20 +45,7 @@ def rescue_logs(facts: Mapping[str, Any], data: Path, are_containers_built_in: b
         draft.mkdir(exist_ok=True)
         for log in data.glob("*.log"):
             copy_redacted(log, draft / log.name)
-        if are_containers_built_in or "compose_project" in facts:
+        if save_others:
             with suppress(ClusterError):
-                _save_container_logs(facts, draft, since=(logs.parent / "run.yaml").stat().st_mtime)
+                save_others(draft)
         draft.rename(logs)
-
-
-def _save_container_logs(facts: Mapping[str, Any], directory: Path, since: float) -> None:
-    from rashomon.harness.clusters.hosts.docker.engine import Engine, save_log  # needs the docker SDK
-
-    with Engine() as engine:
-        if project := facts.get("compose_project"):
-            existing = engine.services(project)
-            containers = {name: existing[key] for name, key in facts["services"].items() if key in existing}
-        else:
-            containers = engine.containers()
-        for name, container in containers.items():
-            save_log(engine.log(container, since, dated=True), directory / f"{name}.log")

@@ -7,7 +7,7 @@ import json
 import socket
 import ssl
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from types import SimpleNamespace
 from urllib.parse import parse_qsl
 
@@ -19,6 +19,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.flow_trials import PlannedRequest
 from rashomon.harness.runs.directories import referenced_files
 from rashomon.harness.systems.executables import http_connection, http_operations, http_requests, templates
+from rashomon.harness.systems.executables.clients import Session
 from rashomon.harness.systems.external_client import OperationFormat
 from rashomon.harness.systems.http.steps import redact_url
 from tests.support.http_service import call, described, exchange, self_signed, service, session_of
@@ -223,9 +224,11 @@ def test_a_running_server_gets_no_request_without_a_trusted_certificate(
     http = f"tls: true\nheaders: {headers}\noperations: {{look: {{request: GET /}}}}"
     with service(created, self_signed(tmp_path)) as server:
         system = described(tmp_path, http, server.server_port, run="", addresses=[f"{address}:443"])
-        with session_of(system, host="n1") as session:
-            response = call(session, "look")
-    assert (bool(server.requests), "SSL_CERT_FILE" in str(response)) == (is_sent, not is_sent)
+        with closing(Session(http_operations.HttpOperations, json.loads(system.client_command[-1]))) as session:
+            connected = session.handle({"connect": ["n1", 30]})
+            if json.loads(connected) == {"ok": None}:
+                call(session, "look")
+    assert (bool(server.requests), "SSL_CERT_FILE" in connected) == (is_sent, not is_sent)
 
 
 @pytest.mark.slow
