@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from rashomon.faults.fault import RunContext
@@ -17,7 +18,7 @@ from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.staleness import Staleness
-from rashomon.harness.fault_catalog import fault_traits, ignored_options, make_fault
+from rashomon.harness.fault_catalog import fault_traits, ignored_options, make_fault, with_implied_options
 from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec, Trigger
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import no_effect
@@ -39,6 +40,8 @@ class IgnoredSetting(NamedTuple):
     """The rest of the sentence "`key` has no effect", including what to do."""
     place: KeyPath
     """The path of the owner in the campaign's entry."""
+    is_tolerated: bool = False
+    """Whether the setting is never an error, because it is for real replicas, or all options of its fault are defaults."""
 
     def __str__(self) -> str:
         return f"{self.owner}: {no_effect(self.key, self.reason)}"
@@ -59,7 +62,7 @@ class SettingEffects:
         """Count a case. `places` are the keys of its entry and its items of the axes, and `in_file` locates them."""
         self._cases_by_place.update(map(in_file, places))
         settings = {(in_file(setting.place), setting.owner, setting.key): setting for setting in ignored}
-        self._ignoring_cases.update(settings.keys())
+        self._ignoring_cases.update(name for name, setting in settings.items() if not setting.is_tolerated)
         for name, setting in settings.items():
             self.ignored.setdefault(name, setting._replace(place=name[0]))
 
@@ -126,12 +129,22 @@ def ignored_in_faults(case: RunSpec, system: System, *place: str | int) -> list[
             if len(case.nemesis.streams) > 1 and min(stream.at_seconds or [0]) > case.duration_seconds:
                 in_schedule["at_seconds"] = "after `duration_seconds`: choose an earlier time, or a longer run"
             reasons = rules.ignored_settings(choice, stream, run, in_options, in_schedule)
-            ignored += [IgnoredSetting(choice.fault, key, reason, place) for key, reason in reasons.items()]
+            tolerated = _tolerated(choice.fault, choice.options, run)
+            ignored += [IgnoredSetting(choice.fault, key, why, place, key in tolerated) for key, why in reasons.items()]
     for number, fault in enumerate(case.scenario.faults if case.scenario else ()):
         own_place = "scenario", "faults", number
         reasons = _ignored_by_fault(fault.fault, fault.options, run, own_place)
-        ignored += [IgnoredSetting(fault.fault, key, reason, own_place) for key, reason in reasons.items()]
+        tolerated = _tolerated(fault.fault, with_implied_options(fault.fault, fault.options), run)
+        ignored += [IgnoredSetting(fault.fault, key, why, own_place, key in tolerated) for key, why in reasons.items()]
     return ignored
+
+
+def _tolerated(name: str, options: Mapping[str, Any], run: RunContext) -> set[str]:
+    """Return the ignored options of a fault that `--cluster local` would use, or all of them if they only repeat defaults."""
+    fault = make_fault(name, options)
+    is_plain = not fault.options.model_dump(exclude_defaults=True)
+    on_real_replicas = {} if is_plain else fault.ignored_options(replace(run, cluster="local"))
+    return options.keys() & fault.ignored_options(run).keys() - on_real_replicas.keys()
 
 
 def _ignored_by_fault(name: str, stated: Mapping[str, Any], run: RunContext, place: KeyPath) -> dict[str, str]:

@@ -45,7 +45,7 @@ def has_worked_after_healing(history, faults=1):
 )
 def test_only_a_mix_of_incompatible_versions_loses_writes(tmp_path, old, new, is_compatible):
     # The incompatible upgrade stops halfway, so that the test does not depend on the speed of the machine.
-    options = {"rolling": True, "at_seconds": [0.3], "for_seconds": 0.1, "target": "all" if is_compatible else "n2"}
+    options = {"rolling": True, "at_seconds": [0.3], "target": "all" if is_compatible else "n2"}
     faults = {"upgrade": {**options, "to": {"version": new}}} if new else {"restart": options}
     system = describe(tmp_path, old, run=f"exec {STORE}")
     results, history = run_until(tmp_path, has_worked_after_healing, systems=system, replicas=2, faults=faults)

@@ -192,6 +192,12 @@ def test_a_campaign_is_right_if_its_setting_has_an_effect_with_or_without_the_fl
         load_campaign(path, simulated)
 
 
+@pytest.mark.parametrize("options", [{"block": "refuse"}, {"shape": "random-halves", "target": "one"}])
+def test_an_option_for_real_replicas_or_a_list_of_defaults_only_gets_a_warning(options: dict[str, Any], caplog) -> None:
+    assert load(**SIMULATED, faults={"partition": options})
+    assert "has no effect" in caplog.text
+
+
 def test_a_flag_that_no_case_uses_is_rejected() -> None:
     scenario, ordinary = load(**SIMULATED, scenario={"faults": []}), load(**SIMULATED)
     for overrides in (Overrides(duration_seconds=9), Overrides(replicas=5)):

@@ -47,7 +47,7 @@ def run(trial: Trial, isolation: str, workload: str, more: str = "") -> dict[str
     return trial.outcome()
 
 
-DEMAND = "checks: {options: {isolation: {level: serializable}, bank: {level: serializable}}}"
+DEMAND = "checks: {options: {isolation: {level: serializable}}}"
 
 
 @pytest.mark.long
