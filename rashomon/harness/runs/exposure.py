@@ -16,6 +16,7 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.faults.restarts import clean_exit_codes
 from rashomon.faults.targets import LEADER
 from rashomon.harness.checkers.run.client_observations import possible_leaders
+from rashomon.harness.checkers.run.fault_evidence import untracked_files
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.circumstances import (
     CLEAN_EXIT,
@@ -235,12 +236,8 @@ class Exposure:
             return {}
         outcomes = {fault.power_reach.outcome for fault in self._verified if fault.power_reach}
         if "untracked" in outcomes:
-            return {rules.TRACKED_FILES: list_first(self._untracked_files(), _MAX_LISTED)}
+            return {rules.TRACKED_FILES: list_first(untracked_files(self._verified), _MAX_LISTED)}
         return {} if "reached" in outcomes else {rules.REACHED_DATA: ""}
-
-    def _untracked_files(self) -> list[str]:
-        reaches = (fault.power_reach for fault in self._verified if fault.power_reach)
-        return list(dict.fromkeys(file for reach in reaches if reach.outcome == "untracked" for file in reach.files))
 
 
 def _exits_of(fault: RecordedInjection) -> list[bool]:

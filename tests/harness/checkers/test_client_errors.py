@@ -31,7 +31,7 @@ from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation
 from rashomon.harness.checkers.run.client_errors import ClientErrors
-from rashomon.harness.checkers.run.client_observations import contacted_replicas, requests_sent
+from rashomon.harness.checkers.run.client_observations import contacted_replicas, requests_sent, shared_state
 from rashomon.harness.checkers.run.error_counts import count_errors
 from rashomon.harness.checkers.text.client_advice import _QUESTIONS, _REMOVED, HTTP_ADVICE, question_of_client
 from rashomon.harness.errors import RunFailed
@@ -958,3 +958,9 @@ def test_the_summary_of_a_violation_says_which_level_was_demanded(
     result["checks"][0]["statistics"]["demand"] = "required: serializable, because the campaign says so"
     print_verdict(console(), parse_results(tmp_path, result), verbose=True)
     assert snapshot("required: serializable, because the campaign says so") in wording(capsys.readouterr().out)
+
+
+def test_state_that_clients_share_keeps_a_run_from_passing() -> None:
+    result = ClientErrors().check([shared_state(["`VALUES` in client.py"])], CheckOptions())
+    assert (result.verdict, "`VALUES` in client.py" in result.sentence) == ("unknown", True)
+    assert "doubt" not in result.statistics  # a violation still counts

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
@@ -40,6 +41,14 @@ def injected(
 
 def test_no_fault_requested_is_valid() -> None:
     assert check(has_faults=False).verdict == "valid"
+
+
+@pytest.mark.parametrize(("outcome", "verdict"), [("reached", "valid"), ("no data", "valid"), ("untracked", "unknown")])
+def test_a_power_loss_has_to_roll_back_the_files_with_the_data(outcome: str, verdict: str) -> None:
+    events = injected(1)
+    events[1]["power_reach"] = {"outcome": outcome, "files": ["n1/table"]}
+    result = check(*events, *injected(2))
+    assert (result.verdict, "n1/table" in result.sentence) == (verdict, verdict == "unknown")
 
 
 def test_faults_requested_and_none_injected_is_unknown() -> None:

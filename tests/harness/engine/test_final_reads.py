@@ -11,11 +11,11 @@ from rashomon.harness.campaign.checks import check_options, make_checkers, run_c
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation.durability import find_missing_writes
+from rashomon.harness.checkers.run.conditions import DATA_SEEN_AGAIN, recorded_conditions
 from rashomon.harness.checkers.run.final_reads import LAST_ROUND, REPEATING, final_reads_begin, harness_events
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.run.liveness import SILENT, observation
 from rashomon.harness.history.events import FINAL_READS, HARNESS
-from rashomon.harness.runs.results import notes_in
 from rashomon.node.protocol import Outcome, ProtocolOptions
 from rashomon.simulation.explore.simulate_and_check import FindingKind
 from rashomon.simulation.shrink.shrink import shrink
@@ -351,13 +351,13 @@ def test_the_finding_names_the_replicas_that_could_not_be_read(tmp_path):
     )
 
 
-def test_all_keys_of_transactions_are_read_or_a_note_says_how_many_are_not(tmp_path):
-    def notes(final_keys):
+def test_all_keys_of_transactions_are_read_or_the_data_was_not_seen_again(tmp_path):
+    def is_met(final_keys):
         spec = spec_for(tmp_path, Correct, f"{{rw-register: {{final_keys: {final_keys}, writes_per_key: 1}}}}")
-        return [note for note in notes_in(simulate(spec).events) if "leave out" in note]
+        return recorded_conditions(simulate(spec).events)[DATA_SEEN_AGAIN]["is_met"]
 
-    assert notes(10) == []
-    assert len(notes(1)) == 1
+    assert is_met(10)
+    assert not is_met(1)
 
 
 @pytest.mark.slow

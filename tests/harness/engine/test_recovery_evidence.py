@@ -12,7 +12,9 @@ from inline_snapshot import snapshot
 from rashomon import check
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN
+from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.engine.recovery.evidence import _spread_over_batches
+from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.systems.by_name import make_system
 from rashomon.node.protocol import Outcome
@@ -255,10 +257,19 @@ def test_the_oldest_keys_are_read_too(tmp_path):
     ]
 
 
-def test_a_sample_of_the_keys_is_stated(tmp_path):
+def test_a_sample_of_the_keys_is_not_enough(tmp_path):
     workload = {"register": {"final_keys": 1, "operations_per_key": 1, "processes_per_key": 1, "read": 0}}
     result = run(tmp_path, Correct.__module__ + ":Correct", workloads=workload)
-    assert result.verdict == "valid" and any("the final reads leave out" in note for note in result.notes)
+    assert (result.verdict, result.unmet) == ("unknown", DATA_SEEN_AGAIN)
+    assert "`final_keys`" in result.reason
+
+
+def test_all_keys_are_read_even_if_that_outlasts_the_recovery_timeout(tmp_path):
+    workload = {"register": {"final_keys": 10, "operations_per_key": 1, "processes_per_key": 1, "read": 0}}
+    result = run(tmp_path, Correct, workloads=workload, faults="none", recovery_seconds=0.06)
+    events = list(SavedHistory(result.directory / "history.jsonl"))
+    assert events[-1]["time"] - events[final_reads_begin(events)]["time"] > 0.06e9  # in virtual time
+    assert result.verdict == "valid"
 
 
 WEAK = [

@@ -7,6 +7,7 @@ client that raises IndexError whenever a key is missing would therefore hide the
 - the client raises an exception that indicates a bug while no fault is active. The message names the line to fix.
 - no read of a key that has not been written yet ever succeeds, because a lost write would look the same.
 - an operation was called and succeeded while no replica was reachable, so the client produced the result itself.
+- instances of the client class share state that stores data from operations, which could stand in for lost data.
 
 An exception in the client counts as an unknown outcome, so it does not cast doubt on a violation that other operations
 prove.
@@ -29,7 +30,6 @@ in the statistic `question`. The statistic `habits` lists those that keep a cell
 - Operations succeeded although their replica was unreachable or received too few requests. Another replica must have
   responded, which is normal for clients that follow the leader.
 - Operations ran long past `timeout`, until the harness abandoned them.
-- Instances of the client class share state that stores data from operations.
 - Operations are also sent to other replicas, reads are retried until they find a value, or a value written through one
   replica is never visible through another.
 """
@@ -91,6 +91,7 @@ class ClientErrors(Checker):
     - The client raises an exception that indicates a bug while no fault is active.
     - The client cannot read a key that has not been written yet.
     - The client returns results while no replica is reachable.
+    - Instances of the client class share keys or values of their operations.
     - The client leaves a response unread, or the client check shows that it misunderstands one.
     - The run stalls after the faults are healed, and errors in the client's own code could be the cause.
     - The clients were too overloaded to send some operations.
@@ -193,11 +194,6 @@ class ClientErrors(Checker):
                 'replica, such as `f"{host}/{key}"`'
             )
             valid.statistics["question"] = "does the client's key depend on the replica or on the connection?"
-        if shared := seen.get(SHARED_STATE, {}).get("value"):
-            notes.append(
-                f"{shared}, which stores keys or values of their operations. A read that uses this state can hide data loss "
-                "in the system. Create the state in `connect` and store it in `self`"
-            )
         if overruns := _overruns(history):
             notes.append(
                 f"{overruns:,} operations ran long past `timeout` and were abandoned. Make every call to the client library "
@@ -212,6 +208,12 @@ class ClientErrors(Checker):
             valid.statistics["doubt"] = doubt
         if notes:
             valid.statistics["note"] = notes
+        if shared := seen.get(SHARED_STATE, {}).get("value"):
+            sentence = (
+                f"{shared}, which stores keys or values of their operations. A read that uses this state can hide data loss "
+                "in the system. Create the state in `connect` and store it in `self`"
+            )
+            return replace(valid, verdict="unknown", sentence=sentence)
         return valid
 
 

@@ -24,7 +24,11 @@ from rashomon.harness.checkers.result import CheckResult, Verdict
 from rashomon.harness.checkers.run.conditions import TEST_SOUND
 from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.history.faults import Proof, RecordedInjection, find_injections
+from rashomon.harness.text import list_first
 
+UNTRACKED_FILES = "untracked_files"
+"""The statistic that lists the data files which a power loss could not roll back, if only they make the verdict `unknown`."""
+_MAX_LISTED = 3
 _PROOFS: tuple[Proof, ...] = ("verified", "ineffective", "unverified", "failed", "unfinished")
 
 
@@ -33,6 +37,7 @@ class FaultsChecker(Checker):
     were healed.
 
     The verdict is `unknown` if faults were configured but none could be verified, because such a run proves nothing.
+    It is also `unknown` if a power loss could not roll back a file that may have data.
     """
 
     name = "faults"
@@ -46,10 +51,25 @@ class FaultsChecker(Checker):
         elif unreached := [str(event["value"]) for event in history if event.get("is_essential")]:
             verdict = "unknown"
             sentence = unreached[0]
+        statistics = _statistics(injections)
+        if verdict == "valid" and (files := untracked_files(injections)):
+            statistics[UNTRACKED_FILES] = files
+            verdict = "unknown"
+            sentence = (
+                f"the power loss could not roll back {list_first(files, _MAX_LISTED)}, so a write that was never synced "
+                "would go unnoticed: keep the data in the replica's directory without direct I/O or memory mappings, or "
+                "test kills without `power`"
+            )
         if failure := describe_failed_healings(injections):
             sentence += f"; {failure}"
         unmet = None if verdict == "valid" else TEST_SOUND
-        return CheckResult(self.name, verdict, sentence, statistics=_statistics(injections), unmet=unmet)
+        return CheckResult(self.name, verdict, sentence, statistics=statistics, unmet=unmet)
+
+
+def untracked_files(injections: Sequence[RecordedInjection]) -> list[str]:
+    """Return the files that may have data, and that a power loss could not roll back."""
+    reaches = (fault.power_reach for fault in injections if fault.power_reach and fault.proof == "verified")
+    return list(dict.fromkeys(file for reach in reaches if reach.outcome == "untracked" for file in reach.files))
 
 
 def never_triggered(sentence: str) -> Event:

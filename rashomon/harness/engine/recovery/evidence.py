@@ -3,7 +3,8 @@
 `VerifiedFinalReads` adds these steps to the final reads of `final_reads.py`:
 
   - Keys with an acknowledged change that the workload's final operations leave out are read too, and so are the
-    replicas that they leave out. This may take up to half of `recovery_seconds`.
+    replicas that they leave out. This may take up to half of `recovery_seconds`, or three times the run's duration while
+    all these keys can be read. If keys are still left out, the data was not seen again.
   - A key that could not be read is tried again until `recovery_seconds` end.
   - So is a key that one replica refuses, although that replica serves other reads.
   - The reads of a key are also repeated while only some replicas lack an acknowledged write.
@@ -45,6 +46,7 @@ from rashomon.harness.workloads.workload import FinalOperation, keys_of, operati
 from rashomon.node.machine import Operation
 
 _MAX_EXTRA_ROUNDS = 100
+_MAX_DURATIONS = 3
 _LAST_ATTEMPTS = 10
 _LONGER_WAIT = "raise `recovery_seconds` if the system needs more time"
 
@@ -91,7 +93,11 @@ class VerifiedFinalReads(PatientFinalReads):
             self._retry_refused()
             self._await_missing_writes()
         if self._tick(0.0):
-            self._note_keys_left_out([key for key in keys if key in self._changed], self._tried)
+            if problem := self._describe_keys_left_out([key for key in keys if key in self._changed], self._tried):
+                if data_seen["is_met"] and self._operations:  # without operations, the final reads are turned off
+                    data_seen = condition_event(DATA_SEEN_AGAIN, problem)
+                else:
+                    self._history.note(problem)
             self._history.append(data_seen)
             self._history.append(self._check_missing_updates())
         return failed
@@ -127,9 +133,12 @@ class VerifiedFinalReads(PatientFinalReads):
         batch_size = len(planned.intersection(keys)) if not self._workload.has_transactions() else 0
         if self._known is not None and batch_size:
             older = _spread_over_batches(older, batch_size)
+        until = self._runtime.now() + _MAX_DURATIONS * self._spec.duration_seconds
         for first in range(0, min(len(older), _MAX_EXTRA_ROUNDS * batch_size), batch_size or 1):
             if not self._has_spare_time():
-                return
+                if self._unread() or self._runtime.now() > until or not self._tick(self._seconds_left):
+                    return
+                self._deadline = self._runtime.now() + self._spec.recovery_seconds
             batch = self._with_variants(self._workload.final_operations(older[first : first + batch_size], replicas))
             self._operations += batch
             self._read(batch)

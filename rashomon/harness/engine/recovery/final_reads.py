@@ -67,8 +67,9 @@ class PatientFinalReads:
         """Send the final reads, and return how many of them never succeeded."""
         keys = self._clients.used_keys()
         operations = self._planned_operations(keys)
-        if self._workload.has_transactions():
-            self._note_keys_left_out(keys, {key for final in operations for key in keys_of(final.operation)})
+        read = {key for final in operations for key in keys_of(final.operation)}
+        if self._workload.has_transactions() and (problem := self._describe_keys_left_out(keys, read)):
+            self._history.note(problem)
         failed = self._read(operations)
         if operations and failed == len(operations):
             return self._retry_until_any_succeeds(operations)
@@ -145,19 +146,17 @@ class PatientFinalReads:
     def _seconds_left(self) -> float:
         return max(0.0, self._deadline - self._runtime.now())
 
-    def _note_keys_left_out(self, keys: Sequence[str], read: Collection[str]) -> None:
-        """Add a note to the history if the final reads skip some of the keys, since lost writes there would go unnoticed."""
+    def _describe_keys_left_out(self, keys: Sequence[str], read: Collection[str]) -> str | None:
+        """Return a message if the final reads skip some of the keys, since lost writes there would go unnoticed."""
         left_out = sum(key not in read for key in keys)
-        if (
-            left_out
-            and self._workload.requires_durability
-            and (left_out < len(keys) or self._workload.has_transactions())
-        ):
-            advice = "raise the workload's option `final_keys`"
-            self._history.note(
-                f"the final reads leave out {left_out:,} of {len(keys):,} keys, which may hide lost writes: {advice}"
-                f"{'' if self._seconds_left > self._spec.recovery_seconds / 2 else ' and `recovery_seconds`'}"
-            )
+        has_final_reads = left_out < len(keys) or self._workload.has_transactions()
+        if not (left_out and has_final_reads and self._workload.requires_durability):
+            return None
+        advice = "raise the workload's option `final_keys`"
+        return (
+            f"the final reads leave out {left_out:,} of {len(keys):,} keys, which may hide lost writes: {advice}"
+            f"{'' if self._seconds_left > self._spec.recovery_seconds / 2 else ' and `recovery_seconds`'}"
+        )
 
     def _may_respond(self, replica: str) -> bool:
         is_member = replica in self._clients.present_replicas

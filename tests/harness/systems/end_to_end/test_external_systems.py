@@ -264,8 +264,9 @@ def test_shared_client_state_and_multiple_leaders_are_noted(trial: Trial) -> Non
         f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\nleader_role: leader\n"
     )
     results = results_of(trial, dictionary(2, "{kill: {at_seconds: [1], for_seconds: 0.5}}"), [0, 1, 2])
-    notes = notes_on_client(parse_results(Path(), results))
-    assert snapshot("share `newest`, a default of `Client.__init__`, which") in wording("\n".join(notes)), notes
+    (client,) = (check for check in results["checks"] if check["checker"] == "client")
+    assert client["verdict"] == "unknown"
+    assert snapshot("share `newest`, a default of `Client.__init__`, which") in wording(client["sentence"]), client
     assert any(note.startswith("n1, n2 reported being the leader at the same time") for note in results["notes"]), (
         results["notes"]
     )
