@@ -281,7 +281,6 @@ def run_generated_store(seed, directory, workload_name=None):
     options = {"quiet_seconds": 2} if workload.is_eventual else {}
     checks = {}
     if workload.has_transactions():
-        options = {"final_keys": 200}  # some of these workloads have no final reads by default
         checks = {"options": {"isolation": {"level": "read-committed" if defect.is_weak else "strict-serializable"}}}
     elif defect.is_weak and defect.workload == "register":
         options, checks = {"odd_values": 0}, {"checkers": ["staleness"]}

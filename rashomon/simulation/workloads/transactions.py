@@ -1,8 +1,6 @@
 """The `txn-list-append` and `txn-rw-register` workloads, variants of `list-append` and `rw-register`.
 
-Keys and values are small integers. Every step is a read or a write with equal probability, so writes are often blind. By
-default, only strict serializability gets final reads, because these workloads promise only the isolation level that
-`consistency_models` names: a store that is merely read committed may lose writes.
+Keys and values are small integers. Every step is a read or a write with equal probability, so writes are often blind.
 """
 
 from __future__ import annotations
@@ -11,9 +9,9 @@ import itertools
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 from random import Random
-from typing import Any, ClassVar, Self
+from typing import Any, ClassVar
 
-from pydantic import Field, field_validator, model_validator
+from pydantic import Field, field_validator
 
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.transactions import TransactionOptions, TransactionWorkload
@@ -46,14 +44,6 @@ class IntegerTransactionOptions(TransactionOptions):
         le=100_000,
         description="The average number of writes after which a key is replaced by a new key.",
     )
-    final_keys: int = Field(
-        default=0,
-        ge=0,
-        le=10_000,
-        description="The number of most recently used keys that are read on every replica after all faults are healed. Any "
-        "number above 0 also requires that no acknowledged write is lost, whatever the isolation level. The default is 200 "
-        "for `strict-serializable`.",
-    )
     consistency_models: list[str] = Field(
         default=[_STRICT],
         description="The isolation levels that the transactions must satisfy, such as `read-committed` or `serializable`. One "
@@ -70,12 +60,6 @@ class IntegerTransactionOptions(TransactionOptions):
     def _can_be_checked(cls, models: list[str]) -> list[str]:
         isolation_level(models)
         return models
-
-    @model_validator(mode="after")
-    def _read_at_the_end_if_strict(self) -> Self:
-        if "final_keys" not in self.model_fields_set and isolation_level(self.consistency_models) == _STRICT:
-            object.__setattr__(self, "final_keys", TransactionOptions().final_keys)  # the model is frozen
-        return self
 
 
 class IntegerTransactions(TransactionWorkload):
@@ -133,8 +117,8 @@ _TRAITS = WorkloadTraits(option_values={"keys": (2, 5, 10), "steps": (2, 4, 4)})
 class TxnListAppend(IntegerTransactions):
     """Transactions read lists and append unique integers to them, as in `list-append`, but with integer keys.
 
-    The transactions must satisfy the isolation levels in `consistency_models`. Nothing else is required, so a level that allows
-    stale reads also allows lost writes.
+    The transactions must satisfy the isolation levels in `consistency_models`. Whatever the level, no acknowledged write may be
+    lost, unless `final_keys` is 0.
     """
 
     name = "txn-list-append"
@@ -147,8 +131,8 @@ class TxnRwRegister(IntegerTransactions):
     """Transactions read registers and write unique integers to them, as in `rw-register`, but with integer keys and many blind
     writes.
 
-    The transactions must satisfy the isolation levels in `consistency_models`. Nothing else is required, so a level that allows
-    stale reads also allows lost writes.
+    The transactions must satisfy the isolation levels in `consistency_models`. Whatever the level, no acknowledged write may be
+    lost, unless `final_keys` is 0.
     """
 
     name = "txn-rw-register"

@@ -229,10 +229,10 @@ def test_consumers_of_a_log_must_get_new_messages(tmp_path, store):
     assert snapshot("no poll of a new message succeeded") in result.reason
 
 
-@pytest.mark.parametrize(("level", "has_final_reads"), [("strict-serializable", True), ("read-committed", False)])
-def test_maelstrom_transactions_get_final_reads_if_their_level_forbids_lost_writes(tmp_path, level, has_final_reads):
+@pytest.mark.parametrize("level", ["strict-serializable", "read-committed"])
+def test_maelstrom_transactions_get_final_reads_at_every_level(tmp_path, level):
     result = run(tmp_path, RefusesOldLists, workloads={"txn-list-append": {"consistency_models": [level]}})
-    assert (result.verdict != "valid") == has_final_reads
+    assert result.verdict != "valid"
 
 
 @pytest.mark.parametrize(

@@ -174,17 +174,15 @@ def test_the_level_of_a_system_replaces_only_the_default_level() -> None:
 
 @pytest.mark.slow
 @pytest.mark.smoke
-@pytest.mark.parametrize(("final_keys", "verdict"), [(0, "valid"), (50, "violation")])
-def test_a_weak_level_allows_lost_writes_unless_final_reads_are_requested(
-    tmp_path: Path, final_keys: int, verdict: str
-) -> None:
-    workload = f"{{txn-rw-register: {{consistency_models: read-committed, final_keys: {final_keys}}}}}"
+@pytest.mark.parametrize(("option", "verdict"), [("final_keys: 0", "valid"), ("", "violation")])
+def test_a_weak_level_allows_lost_writes_only_without_final_reads(tmp_path: Path, option: str, verdict: str) -> None:
+    workload = f"{{txn-rw-register: {{consistency_models: read-committed, {option}}}}}"
     spec = case(tmp_path, DropsWrites, workload, "clients: {rate_per_second: 300}")
     events = simulate(spec).events
     result = run_checkers(make_checkers(spec), events, check_options(spec))[0]
     assert result.verdict == verdict
-    assert ("no lost write" in result.sentence) == bool(final_keys)
-    assert final_keys or not notes_in(events)
+    assert ("no lost write" in result.sentence) == (not option)
+    assert not (option and notes_in(events))
 
 
 @pytest.mark.slow
