@@ -79,7 +79,7 @@ class TestTranslation:
         assert (case.clients.concurrency, case.clients.rate_per_second, case.require.success_rate) == (6, 0.5, 0.9)
         assert (case.simulation.delay_ms, case.simulation.jitter_ms, case.simulation.distribution) == (0, 40, "uniform")
         assert (options["keys"], options["steps"], options["writes_per_key"]) == (3, 2, 5)
-        assert case.checks.options["isolation"]["level"] == "serializable"
+        assert (case.checks.options["isolation"]["level"], options["final_keys"]) == ("serializable", 0)
         assert cases_of("test -w broadcast --topology tree4")[0].system.options["topology"] == "tree4"
         assert case.system.options["args"] == ["first", str(Path("node").absolute()), "--last"]
 

@@ -15,6 +15,7 @@ from pathlib import Path
 JOURNAL = Path("journal")
 lock = threading.RLock()
 entries = {}  # the time, the writer and the value of each key
+heard_at = {}  # when each peer last responded
 
 
 def merge(changes):
@@ -45,6 +46,7 @@ def gossip(peer):
         ):
             link.request("POST", "/merge", json.dumps(changes))
             link.getresponse()
+            heard_at[peer] = time.monotonic()
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -68,6 +70,9 @@ class Handler(BaseHTTPRequestHandler):
         self.reply(True)
 
     def do_DELETE(self):
+        if flaw == "deletes-need-peers" and time.monotonic() > max(heard_at.values(), default=0) + 0.3:
+            self.reply(None)  # like a proxy that cannot look up the key's container
+            return
         with lock:
             value = self.value()
             if flaw == "no-tombstones":

@@ -15,6 +15,7 @@ from rashomon.harness.sources import MAELSTROM, source_of
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.simulation.maelstrom.clients import CLIENTS
 from rashomon.simulation.maelstrom.system import MaelstromOptions
+from rashomon.simulation.workloads.consistency_models import isolation_level
 
 MAX_CLIENTS = 200
 _WORKLOAD_OPTION_BY_SETTING = {
@@ -115,6 +116,8 @@ def _workload_options(settings: MaelstromSettings) -> dict[str, Any]:
             except ValidationError as error:
                 problem = error.errors()[0]["msg"].removeprefix("Value error, ")
                 raise BadInput(f"{flag}: {problem[0].lower()}{problem[1:]}") from error
+    if "consistency_models" in options and isolation_level(options["consistency_models"]) != "strict-serializable":
+        options["final_keys"] = 0  # Maelstrom's challenges let such a store lose writes
     return options
 
 

@@ -61,6 +61,7 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
             "distinctive_values": not case.cluster_kind.controls_messages,
             "faults_follow_data": system.sends_data_in_responses,
             "combines_link_faults": True,
+            "doubts_empty_deletes": system.client_interface is not None and system.consistency == EVENTUAL,
             "probe_resends": case.clients.resend or not (system.redirects_to_leader and case.clients.mode == "pinned"),
         }
     )

@@ -6,8 +6,7 @@ from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.checkers.isolation.models import MODEL_OF, ORDER_KINDS, TIME
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import make_workload
-from rashomon.harness.workloads.dedicated_readers import read_of
-from rashomon.harness.workloads.workload import keys_of
+from rashomon.harness.workloads.workload import keys_of, read_of
 
 
 def looks_for_stale_reads(spec: RunSpec) -> bool:
@@ -20,8 +19,14 @@ def looks_for_stale_reads(spec: RunSpec) -> bool:
     return any(read_of(workload, key) for key in keys_of(workload.plan(0, 0)))
 
 
-def without_useless_readers(case: RunSpec) -> RunSpec:
-    """Turn off `dedicated_readers` if the case cannot show stale reads. One campaign may have workloads of both kinds."""
-    if not case.clients.dedicated_readers or looks_for_stale_reads(case):
-        return case
-    return case.model_copy(update={"clients": case.clients.model_copy(update={"dedicated_readers": False})})
+def with_useful_reads(case: RunSpec) -> RunSpec:
+    """Aim reads at cut-off replicas, or turn off `dedicated_readers` if the case cannot show stale reads.
+
+    One campaign may have workloads of both kinds. An aimed read may wait for its timeout, which would distort limits.
+    """
+    if case.clients.dedicated_readers:
+        clients = case.clients.model_copy(update={"dedicated_readers": looks_for_stale_reads(case)})
+        return case if clients.dedicated_readers else case.model_copy(update={"clients": clients})
+    has_free_clients = case.scenario is None and not case.require and case.clients.replica is None
+    can_be_cut = case.replicas > 1 and bool(case.nemesis.streams)
+    return case.model_copy(update={"aims_reads": has_free_clients and can_be_cut and looks_for_stale_reads(case)})

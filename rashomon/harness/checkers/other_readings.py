@@ -144,7 +144,8 @@ def doubt_results(result: CheckResult, record: PairedOperations, check: _Check) 
     if not unusual:
         return result
     other = result if result.findings else check(record)
-    questions, options = [], []
+    questions: list[str] = []
+    options: list[str] = []
     while other.verdict == "violation" and len(options) < _MAX_MEANINGS and (suspects := _in_proofs(other, unusual)):
         suspect = max(suspects, key=lambda operation: (operation.f in RETURNS_VALUE, operation.began))
         is_read = suspect.f in RETURNS_VALUE

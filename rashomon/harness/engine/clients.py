@@ -20,7 +20,7 @@ from rashomon.harness.workloads.lease_clients import LeaseClient, SharedLocks
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.harness.workloads.pacing import Pace, first_unused_process
 from rashomon.harness.workloads.probe_client import ProbeClient
-from rashomon.harness.workloads.replica_activity import ReplicaActivity
+from rashomon.harness.workloads.replica_activity import AimedRead, ReplicaActivity
 from rashomon.harness.workloads.workload import FinalOperation, Workload
 
 
@@ -49,6 +49,7 @@ class Clients:
         recognizes_refusals: bool = False,
         is_cluster_gone: Callable[[], bool] = lambda: False,
         has_ballast: bool = False,
+        doubts_empty_deletes: bool = False,
     ) -> None:
         """Create the clients. They send the operations of `scenario`, or the workload's operations if there is no
         scenario.
@@ -78,6 +79,7 @@ class Clients:
             delays_retries,
             functions_without_request_id,
             is_cluster_gone=is_cluster_gone,
+            doubts_empty_deletes=doubts_empty_deletes,
         )
         self.activity = self._context.activity
         self.lock_holders: LockHolders | None = None
@@ -109,6 +111,9 @@ class Clients:
 
     def watch_faults(self, is_fault_near: Callable[[], bool]) -> None:
         self._context.is_fault_near = is_fault_near
+
+    def aim_reads(self, next_read: Callable[[Sequence[str]], AimedRead | None]) -> None:
+        self._context.next_aimed_read = next_read
 
     def start(self) -> None:
         for client in self._clients:

@@ -23,6 +23,7 @@ from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import NEMESIS
+from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.tracers import tracers_by_index
 from rashomon.harness.workloads.client_process import Sleep, Task, Wait
 
@@ -108,6 +109,8 @@ class Injector:
         self._supervisor: Supervisor | None = getattr(cluster, "supervisor", None)
         self._active: set[int] = set()
         """The numbers of the injections whose healing has not begun."""
+        self.in_effect: dict[int, RecordedInjection] = {}
+        """The targets, roles and links of those injections, once they have taken effect."""
         self._healed: set[int] = set()
         """The numbers of the injections whose healing is in the history, whether it succeeded or not."""
 
@@ -137,6 +140,10 @@ class Injector:
         problem = yield from self._run_steps(fault.finish_injecting(self._faults, injection), Wait)
         # A killed replica is down at once, however long it then takes to discard its unsynced writes.
         applied = injected if recorded_fault_traits(planned.fault).kills_target else self._history.now()
+        links = [str(link) for link in injection.links]
+        self.in_effect[planned.number] = RecordedInjection(
+            planned.number, planned.fault, applied, targets=list(injection.targets), links=links, roles=injection.roles
+        )
         is_gradual = recorded_fault_traits(planned.fault).is_gradual
         times = {"applied": began, "completed": applied} if is_gradual else {"applied": applied}
         if problem:
@@ -155,7 +162,7 @@ class Injector:
             targets=list(injection.targets),
             roles=injection.roles,
             description=injection.description,
-            links=[str(link) for link in injection.links],
+            links=links,
             evidence=vars(evidence),
             **injection.details.get(EVENT_FIELDS, {}),
             **times,
@@ -170,6 +177,7 @@ class Injector:
         planned, fault, injection = attempt.planned, attempt.fault, attempt.injection
         self.record("invoke", "heal", planned, **self._overall_effect(attempt))
         self._active.discard(planned.number)
+        self.in_effect.pop(planned.number, None)
         began = timing.monotonic() if hasattr(self._cluster, "await_restarts") else 0.0
         try:
             fault.heal(self._faults, injection or Injection(planned.fault, planned.number, (), "failed"))

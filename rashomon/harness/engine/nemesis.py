@@ -80,6 +80,7 @@ class Nemesis(InjectionListener):
         self._injector = Injector(
             cluster, history, self, lock_holders, avoids_stopped_replicas, follows_data, combines_link_faults
         )
+        self.in_effect = self._injector.in_effect
         self._cleared = False
         self._lock = threading.Lock()
         """Guards the fields below."""

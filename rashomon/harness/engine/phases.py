@@ -30,6 +30,7 @@ from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, ob
 from rashomon.harness.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
 from rashomon.harness.engine.addressing import recorder_of_clients
 from rashomon.harness.engine.clients import Clients
+from rashomon.harness.engine.cut_off_reads import CutOffReads
 from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.maintenance import Maintenance
 from rashomon.harness.engine.monitor import LinkPings, role_of
@@ -159,6 +160,7 @@ class Phases:
             recognizes_refusals=spec.recognizes_refusals,
             is_cluster_gone=self._have_exited_after_recovery,
             has_ballast=spec.ballast_mib > 0,
+            doubts_empty_deletes=spec.doubts_empty_deletes,
         )
         context = RunContext(
             spec.cluster,
@@ -189,6 +191,9 @@ class Phases:
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))
         self.clients.watch_faults(self.nemesis.is_fault_near)
+        if spec.aims_reads:
+            only_role = cluster.leader_role if spec.clients.mode == "leader" else None
+            self.clients.aim_reads(CutOffReads(self.nemesis.in_effect, self.clients.activity, only_role).next_read)
         self._scripts = ScriptSteps(cluster, self.nemesis, history, runtime)
         self._maintenance = Maintenance(spec, environment) if spec.maintenance else nullcontext()
         self._opening = Opening(spec, environment, controls, self.clients, self.nemesis, self._tick, self._must_end)

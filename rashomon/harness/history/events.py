@@ -17,6 +17,8 @@ of the harness loses nothing. A client operation consists of two events, an invo
 | `attempts` | how many times the operation was sent, if more than once |
 | `resent_without_id` | true if a change was sent again after an unknown outcome, and its request has no request ID |
 | `new_response` | in an `ok` event: the response, if a learned description does not list its form |
+| `response` | in the `ok` event of a delete under `consistency: eventual`: the response, if a description defines the request |
+| `aimed` | true in the events of a read that has replaced a planned read, to reach a replica that a fault had cut off |
 | `server_role` | in an `ok` event of an SQL cluster with standbys: `primary` or `standby`, as the server itself has reported |
 
 A nemesis event has the process `nemesis`, and its `f` is `inject` or `heal`. All events of one fault have the same `number`::
@@ -58,6 +60,8 @@ Event = dict[str, Any]
 RESENT_WITHOUT_ID = "resent_without_id"
 NEW_RESPONSE = "new_response"
 SERVER_ROLE = "server_role"
+RESPONSE = "response"
+AIMED = "aimed"
 NEMESIS = "nemesis"
 HARNESS = "harness"
 RESOURCE = "the resource"

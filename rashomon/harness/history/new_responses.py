@@ -21,3 +21,10 @@ class PresumedOutcome(Outcome):
     """A success that rests only on the status of its response."""
 
     response: NewResponse
+
+
+class OutcomeOfDelete(Outcome):
+    """The success of a delete that a description defines, with its response."""
+
+    text: str
+    found_nothing: bool

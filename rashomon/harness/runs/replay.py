@@ -28,7 +28,16 @@ from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links
 from rashomon.harness.history.ballast import is_ballast_key
-from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
+from rashomon.harness.history.events import (
+    AIMED,
+    FINAL_READS,
+    HARNESS,
+    NEMESIS,
+    WORK_OVER,
+    BadHistory,
+    Event,
+    read_history,
+)
 from rashomon.harness.history.faults import fault_step_times
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.text import plain_text
@@ -410,7 +419,7 @@ def _compare_operations(comparison: Comparison, specs: Specs, histories: Histori
 def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, int], Any]:
     """Map (process, sequence number) to the part of each operation that the seed determines.
 
-    Dedicated readers, ballast, the probe and the final reads are omitted, because they depend on which keys were used.
+    Dedicated readers, aimed reads, ballast, the probe and the final reads are omitted, because they depend on the used keys.
     """
     workload = make_workload(spec)
     planned: dict[tuple[int, int], Any] = {}
@@ -421,7 +430,8 @@ def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, i
         if event.get("type") == "invoke" and isinstance(process := event.get("process"), int):
             operation: Operation = {"f": event["f"], "key": event["key"], "value": event["value"]}
             client = client_of(process, spec.clients.concurrency)
-            if client not in spec.clients.readers(spec.replicas) and not is_ballast_key(event["key"]):
+            is_planned = client not in spec.clients.readers(spec.replicas) and AIMED not in event
+            if is_planned and not is_ballast_key(event["key"]):
                 planned[process, numbers[client]] = workload.planned_part(operation)
             numbers[client] += 1
     return planned

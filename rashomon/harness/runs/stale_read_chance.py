@@ -7,11 +7,11 @@ changed key is then sent to the other side before the healing. The read need not
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
-from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.engine.cut_off_reads import other_sides, separates_replicas
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.spec.run import RunSpec
@@ -39,7 +39,11 @@ def has_missed_chance(
     if spec.scenario is not None or spec.interactive:  # the user chose each operation
         return False
     only_role = leader_role if spec.clients.mode == "leader" else None
-    cuts = [_cut_of(injection, spec.replica_names, only_role) for injection in injections if _separates(injection)]
+    cuts = [
+        _Cut(injection.began, injection.healing_at or math.inf, other_sides(injection, spec.replica_names, only_role))
+        for injection in injections
+        if injection.proof == "verified" and separates_replicas(injection.fault)
+    ]
     if not cuts or not looks_for_stale_reads(spec):
         return False
     is_read = WORKLOADS[spec.workload.name].is_read
@@ -73,22 +77,3 @@ def describe_missed_chance(spec: RunSpec) -> str:
     if len(spec.clients.readers(spec.replicas)) < spec.replicas:
         return f"{MISSED_CHANCE} (raise `clients.concurrency` to {2 * spec.replicas})"
     return f"{MISSED_CHANCE} (let the faults last longer)"
-
-
-def _separates(injection: RecordedInjection) -> bool:
-    traits = recorded_fault_traits(injection.fault)
-    return injection.proof == "verified" and traits.outage_phrase is not None and traits.target_state != "down"
-
-
-def _cut_of(injection: RecordedInjection, replicas: Collection[str], only_role: str | None) -> _Cut:
-    """Return the sides of a fault. If clients use only the replica with `only_role`, no other replica counts as cut off."""
-
-    def is_cut_off(replica: str, writer: str) -> bool:
-        if only_role is not None and injection.roles.get(replica) != only_role:
-            return False
-        if injection.links:
-            return f"{writer}->{replica}" in injection.links or f"{replica}->{writer}" in injection.links
-        return replica in injection.targets and writer not in injection.targets
-
-    sides = {writer: {replica for replica in replicas if is_cut_off(replica, writer)} for writer in replicas}
-    return _Cut(injection.began, injection.healing_at or math.inf, sides)

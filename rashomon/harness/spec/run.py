@@ -155,6 +155,8 @@ class RunSpec(ExtensibleSpec):
         "combines_link_faults",
         "pinned_replicas",
         "probe_resends",
+        "aims_reads",
+        "doubts_empty_deletes",
         "server_emulation",
         "expected_anomalies",
         "tolerated_anomalies",
@@ -275,6 +277,16 @@ class RunSpec(ExtensibleSpec):
         default=True,
         description="Whether the test of the recovery, which tries all replicas, may resend an operation with an unknown "
         "outcome. It is false for a protocol with pinned clients, whose replicas may recognize only their own requests.",
+    )
+    aims_reads: bool = Field(
+        default=False,
+        description="Whether each replica that a fault cuts off gets a read of a key that it has missed. New runs set it if "
+        "they can show stale reads, unless they have dedicated readers or limits, or belong to a simulated search.",
+    )
+    doubts_empty_deletes: bool = Field(
+        default=False,
+        description="Whether a delete that finds nothing has an unknown outcome. New runs of external systems with "
+        "`consistency: eventual` set it.",
     )
     recognizes_refusals: bool = Field(
         default=False,

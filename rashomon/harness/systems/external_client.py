@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.files import short_socket_path
-from rashomon.harness.history.events import NEW_RESPONSE, SERVER_ROLE
-from rashomon.harness.history.new_responses import PresumedOutcome
+from rashomon.harness.history.events import NEW_RESPONSE, RESPONSE, SERVER_ROLE
+from rashomon.harness.history.new_responses import OutcomeOfDelete, PresumedOutcome
 from rashomon.harness.history.operation_errors import BACKLOG_FULL, ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.response_patterns import as_text, may_be_value
@@ -72,11 +72,9 @@ class OperationFormat:
             result = response["ok"]
             for workload in _workloads_of(operation):
                 result = workload.without_run_suffix(operation, result, self._run_suffix)
-            return (
-                _presumed(operation, result, **response[NEW_RESPONSE])
-                if NEW_RESPONSE in response
-                else Outcome.ok(result)
-            )
+            if NEW_RESPONSE in response:
+                return _presumed(operation, result, **response[NEW_RESPONSE])
+            return _of_delete(result, **response[RESPONSE]) if RESPONSE in response else Outcome.ok(result)
         return Outcome.fail(response["fail"]) if "fail" in response else Outcome.info(response["info"])
 
 
@@ -87,6 +85,13 @@ def _presumed(operation: Operation, result: Any, read_as: str, **fields: Any) ->
     form = response.form(values, [base64_of(value) for value in values])
     outcome = PresumedOutcome("ok", result)
     outcome.response = {"text": str(response), "status": form.status, "like": form.like, "read_as": read_as}
+    return outcome
+
+
+def _of_delete(result: Any, found_nothing: bool, **fields: Any) -> OutcomeOfDelete:
+    outcome = OutcomeOfDelete("ok", result)
+    outcome.text = str(ObservedResponse("", **fields))
+    outcome.found_nothing = found_nothing
     return outcome
 
 
@@ -207,6 +212,6 @@ def parse_response(line: bytes) -> dict[str, Any]:
         return response
     learn_issued(response.pop("secrets", ()))
     return {
-        key: value if key in ("ok", NEW_RESPONSE, SERVER_ROLE) else redact(value)[:_MAX_ERROR_LENGTH]
+        key: value if key in ("ok", NEW_RESPONSE, RESPONSE, SERVER_ROLE) else redact(value)[:_MAX_ERROR_LENGTH]
         for key, value in response.items()
     }

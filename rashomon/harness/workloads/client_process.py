@@ -30,17 +30,17 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
 
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.history.events import NEW_RESPONSE, RESENT_WITHOUT_ID, SERVER_ROLE, Event
+from rashomon.harness.history.events import AIMED, NEW_RESPONSE, RESENT_WITHOUT_ID, RESPONSE, SERVER_ROLE, Event
 from rashomon.harness.history.functions import DELETE, READING
-from rashomon.harness.history.new_responses import PresumedOutcome
+from rashomon.harness.history.new_responses import OutcomeOfDelete, PresumedOutcome
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.server_roles import OutcomeWithRole
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.harness.workloads.pacing import Pace, client_of, next_process
-from rashomon.harness.workloads.replica_activity import AcknowledgedChange, ReplicaActivity
+from rashomon.harness.workloads.replica_activity import AcknowledgedChange, AimedRead, ReplicaActivity
 from rashomon.harness.workloads.replica_selectors import LeaderSelector, ReplicaSelector
-from rashomon.harness.workloads.workload import Memory, Workload, keys_of, written_keys
+from rashomon.harness.workloads.workload import Memory, Workload, keys_of, read_of, written_keys
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
@@ -96,6 +96,11 @@ def back_off(seconds: float) -> Task[bool]:
     return bool((yield Wait(seconds)))
 
 
+def _give_up(seconds: float) -> Task[bool]:
+    yield from ()
+    return True
+
+
 def send_with_retries(
     selector: ReplicaSelector,
     attempts: int,
@@ -146,6 +151,18 @@ def _further_fields(outcome: Outcome) -> Event:
     return {SERVER_ROLE: outcome.server_role} if isinstance(outcome, OutcomeWithRole) else {}
 
 
+def _doubt_empty_delete(outcome: Outcome) -> tuple[Outcome, Event]:
+    """Return the outcome of a delete in an eventually consistent store, and the field that quotes its response.
+
+    If it found nothing, it may not have reached the key. Some stores still record a tombstone, so it has not failed either.
+    """
+    if not isinstance(outcome, OutcomeOfDelete):
+        return Outcome.info("the delete returned false") if outcome.result is False else outcome, {}
+    if outcome.found_nothing:
+        return Outcome.info(f"the delete found nothing ({outcome.text})"), {}
+    return outcome, {RESPONSE: outcome.text}
+
+
 @dataclass
 class ClientContext:
     """The settings and state that all clients of a run share."""
@@ -174,6 +191,9 @@ class ClientContext:
     is_cluster_gone: Callable[[], bool] = lambda: False
     """Returns whether all replicas have exited for good after the recovery."""
     is_fault_near: Callable[[], bool] = lambda: False
+    next_aimed_read: Callable[[Sequence[str]], AimedRead | None] | None = None
+    """Returns the read that should replace a planned read, if any. See `rashomon.harness.engine.cut_off_reads`."""
+    doubts_empty_deletes: bool = False
 
     def must_give_up(self, deadline: float) -> bool:
         """Return whether a client that waits for a success has to stop trying."""
@@ -218,6 +238,8 @@ class ClientProcess(ABC):
         """The number of operations that the client has sent, across all its process numbers."""
         self._lag = 0
         self._memory: Memory = {}
+        self._marks: Event = {}
+        """Further fields for the events of the next operation."""
         first = client_of(process, context.spec.concurrency)
         rng = rng_for(context.seed, "backoff", process)
         self.selector = (
@@ -255,7 +277,7 @@ class ClientProcess(ABC):
         context, selector = self.context, selector or self.selector
         selector.delays_retries = context.delays_retries
         selector.follow_leader()
-        event = {"process": self.process, **context.workload.as_recorded(operation)}
+        event = {"process": self.process, **context.workload.as_recorded(operation), **self._marks}
         invoked = context.append({"type": "invoke", **event, "replica": selector.replica})
         if "time" not in invoked:
             return None  # do not send an operation that cannot be recorded
@@ -283,7 +305,9 @@ class ClientProcess(ABC):
             resend_to,
             before_retry,
         )
-        outcome = result.outcome
+        outcome, fields = result.outcome, _further_fields(result.outcome)
+        if context.doubts_empty_deletes and operation["f"] == DELETE and not fields:
+            outcome, fields = _doubt_empty_delete(outcome)
         if outcome.result is not None:
             outcome = outcome._replace(result=context.workload.recorded_result(operation, outcome.result))
         completion = {"type": outcome.type, **event, "replica": result.replica}
@@ -291,7 +315,7 @@ class ClientProcess(ABC):
             completion["error"] = outcome.error
         elif outcome.result is not None or operation["f"] == "read":
             completion["result"] = outcome.result
-        completion |= _further_fields(result.outcome)
+        completion |= fields
         if result.attempts > 1:
             completion["attempts"] = result.attempts
         lacks_id = result.was_resent and operation["f"] in context.functions_without_request_id
@@ -369,5 +393,21 @@ class WorkloadClient(ClientProcess):
             if roles is not None and roles.routes_clients:
                 is_write = not (self.is_dedicated_reader or self.context.workload.is_read(operation))
                 selector.select(roles.route(home, client, self._number, is_write, self.is_dedicated_reader))
-            if (yield from self.perform(operation, selector)) is None:
+            if (yield from self._aim(operation) or self.perform(operation, selector)) is None:
                 return
+
+    def _aim(self, planned: Operation) -> Task[Outcome | None] | None:
+        """Return the task that replaces a planned read with a read on a cut-off replica, or None."""
+        context = self.context
+        if context.next_aimed_read is None or not context.workload.is_read(planned):
+            return None
+        aimed = context.next_aimed_read(context.present_replicas)
+        read = aimed and read_of(context.workload, aimed.key)
+        return self._read_once(read, aimed.replica) if aimed and read else None
+
+    def _read_once(self, read: Operation, replica: str) -> Task[Outcome | None]:
+        selector = ReplicaSelector([replica], 0, False, rng_for(self.context.seed, "aimed read", self.process))
+        self._marks = {AIMED: True}
+        outcome = yield from self.perform(read, selector, _give_up)
+        self._marks = {}
+        return outcome

@@ -4,15 +4,9 @@ from __future__ import annotations
 
 from rashomon.harness.workloads.client_process import BeforeRetry, Task, WorkloadClient, back_off
 from rashomon.harness.workloads.replica_selectors import ReplicaSelector
-from rashomon.harness.workloads.workload import Workload, keys_of
+from rashomon.harness.workloads.workload import keys_of, read_of
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
-
-
-def read_of(workload: Workload, key: str) -> Operation | None:
-    """Return an operation that shows the state of a key without changing it, or None if the workload has none."""
-    operations = (final.operation for final in workload.final_operations([key], [""]))
-    return next(filter(workload.is_read, operations), None)
 
 
 class DedicatedReader(WorkloadClient):

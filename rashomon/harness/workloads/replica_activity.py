@@ -33,6 +33,11 @@ class AcknowledgedChange(NamedTuple):
     key: str
 
 
+class AimedRead(NamedTuple):
+    replica: str
+    key: str
+
+
 class ReplicaActivity:
     """Records how each replica has responded to the clients' requests. Thread-safe.
 
@@ -99,6 +104,9 @@ class ReplicaActivity:
         with self._lock:
             changes = [change for replica, change in self._change_by_replica.items() if replica not in without]
         return max(changes, default=None)
+
+    def latest_change_on(self, replica: str) -> AcknowledgedChange | None:
+        return self._change_by_replica.get(replica)
 
     def all_serve_again(self, since: int) -> bool:
         """Return whether each replica that has ever served clients has completed an operation that began after `since`."""

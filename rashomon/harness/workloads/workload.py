@@ -143,6 +143,12 @@ def operation_of(event: Event) -> Operation:
     return Operation(f=event["f"], key=event["key"], value=event["value"])
 
 
+def read_of(workload: Workload, key: str) -> Operation | None:
+    """Return an operation that shows the state of a key without changing it, or None if the workload has none."""
+    operations = (final.operation for final in workload.final_operations([key], [""]))
+    return next(filter(workload.is_read, operations), None)
+
+
 def keys_of(operation: Operation) -> list[str]:
     """Return the key of an operation, or the keys of the steps of a transaction."""
     return [key for _, key, _ in operation["value"]] if operation["f"] == TRANSACTION else [operation["key"]]

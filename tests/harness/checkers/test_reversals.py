@@ -85,7 +85,7 @@ def test_a_write_that_some_replica_still_has_is_not_lost():
 
 
 def test_the_finding_shows_both_reads_of_the_replica():
-    (finding,) = missing_update_findings(proved_gaps(run_of("n1 write 1, n2 read 1, n2 write 2, n3 read 2")), 5)
+    (finding,) = missing_update_findings(proved_gaps(run_of("n1 write 1, n2 read 1, n2 write 2, n3 read 2")), 5, [])
     assert finding.anomaly == "lost write"
     assert [operation["replica"] for operation in finding.operations] == ["n1", "n2", "n2", "n3", "n3"]
     assert finding.sentence == snapshot("""\

@@ -58,7 +58,7 @@ def test_a_run_cannot_miss_a_chance_that_it_did_not_have():
 @pytest.mark.slow
 @pytest.mark.parametrize("workload", ["register", "set", "counter"])
 @pytest.mark.parametrize("has_readers", [False, True])
-def test_dedicated_readers_take_the_chance_that_private_keys_miss(tmp_path, workload, has_readers):
+def test_aimed_reads_and_dedicated_readers_take_the_chance_that_private_keys_miss(tmp_path, workload, has_readers):
     (spec,) = load_entry(
         {
             "systems": "raft",
@@ -72,8 +72,7 @@ def test_dedicated_readers_take_the_chance_that_private_keys_miss(tmp_path, work
     )
     result, directory = run_quietly(spec, tmp_path, threading.Event())
     assert result.verdict == "valid"
-    assert any(MISSED_CHANCE in caveat for caveat in result.caveats) != has_readers
-    assert result.missed_stale_reads != has_readers
+    assert not result.missed_stale_reads
     functions = defaultdict(set)
     for event in SavedHistory(directory / "history.jsonl"):
         if event.get("value") == WORK_OVER:
@@ -81,6 +80,27 @@ def test_dedicated_readers_take_the_chance_that_private_keys_miss(tmp_path, work
         if isinstance(event["process"], int):
             functions[event["process"] % 6].add(event["f"])
     assert {client for client in functions if functions[client] == {"read"}} == ({3, 4, 5} if has_readers else set())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("aims_reads", [False, True])
+def test_an_aimed_read_exposes_local_reads(tmp_path, aims_reads):
+    (spec,) = load_entry(
+        {
+            "systems": {"multi-paxos": {"bugs": ["local-reads"]}},
+            "cluster": "simulated",
+            "replicas": 3,
+            "workloads": {"register": {"processes_per_key": 1}},
+            "faults": {"partition": {"shape": "isolate", "target": "leader", "at_seconds": [2], "for_seconds": 4}},
+            "clients": PINNED,
+            "checks": {"checkers": ["linearizable"]},
+            "duration_seconds": 7,
+        }
+    )
+    assert spec.aims_reads
+    result, _ = run_quietly(spec.model_copy(update={"aims_reads": aims_reads}), tmp_path, threading.Event())
+    assert result.anomalies == (["stale read"] if aims_reads else [])
+    assert any(MISSED_CHANCE in caveat for caveat in result.caveats) != aims_reads
 
 
 def test_a_workload_without_reads_gets_no_readers():

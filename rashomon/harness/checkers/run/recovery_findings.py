@@ -9,6 +9,7 @@ from rashomon.harness.checkers.result import Finding, sort_findings
 from rashomon.harness.checkers.run.conditions import LOST_WRITE, REPLICA_BEHIND, UNREADABLE_KEY, Conditions
 from rashomon.harness.checkers.run.replica_gap import ReplicaGap
 from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED, called, returned, seen, via, what, who
+from rashomon.harness.history.events import RESPONSE, Event
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.harness.history.values import single_line
@@ -41,24 +42,32 @@ def unreadable_key_finding(
     return _finding(UNREADABLE_KEY, lines, write.key, [write, *failures, working])
 
 
-def missing_update_findings(updates: Sequence[ReplicaGap], recovery_seconds: float) -> list[Finding]:
+def missing_update_findings(
+    updates: Sequence[ReplicaGap], recovery_seconds: float, history: Sequence[Event]
+) -> list[Finding]:
     """Return a finding for the missing writes and one for the resurrected keys, as far as there are any. Losses come first."""
     resurrections = [update for update in updates if update.is_resurrection]
     others = [update for update in updates if not update.is_resurrection]
     findings = [missing_update_finding(others, recovery_seconds)] if others else []
     if resurrections:
-        findings.append(_resurrection_finding(resurrections, recovery_seconds))
+        findings.append(_resurrection_finding(resurrections, recovery_seconds, history))
     return sort_findings(findings)
 
 
-def _resurrection_finding(updates: Sequence[ReplicaGap], recovery_seconds: float) -> Finding:
+def _resurrection_finding(updates: Sequence[ReplicaGap], recovery_seconds: float, history: Sequence[Event]) -> Finding:
     key, delete, read, _, (write, served), _ = updates[0]
     keys = sorted({update.key for update in updates})
+    responses = (event for event in history if RESPONSE in event and event["process"] == delete.process)
+    quoted = [
+        f", with the response {single_line(event[RESPONSE])}"
+        for event in responses
+        if event["time"] == delete.return_ns
+    ]
     lines = [
         DELETED_KEY_RETURNED,
         f"{_describe_write(write, key)} was acknowledged at {returned(write)}.",
         f"{served.replica} returned {seen(served.result)} at {returned(served)}.",
-        f"{what(delete)} was acknowledged at {returned(delete)}.",
+        f"{what(delete)} was acknowledged at {returned(delete)}{''.join(quoted[:1])}.",
         f"{read.replica} returned {seen(read.result)} at {called(read)}.",
         f"After {recovery_seconds:g} s without faults, the deleted {describe_keys(keys)} still existed.",
     ]

@@ -373,7 +373,9 @@ class VerifiedFinalReads(PatientFinalReads):
         else:
             doubt = self._doubt_about_cluster()
         if doubt is None:
-            return condition_event(CAUGHT_UP, None, *missing_update_findings(confirmed, seconds))
+            return condition_event(
+                CAUGHT_UP, None, *missing_update_findings(confirmed, seconds, self._history.recorded())
+            )
         problem = f"{update.read.replica} lacked an acknowledged write to {update.key} after healing, but {doubt}"
         return condition_event(CAUGHT_UP, problem)
 

@@ -62,6 +62,7 @@ class DescribedOperations:
     request_id = ""
     _last_response: ServiceResponse | None = None
     _new_response: dict[str, Any] | None = None
+    _delete_response: dict[str, Any] | None = None
 
     def _send(self, operation: OperationTemplate, values: dict[str, Any]) -> ServiceResponse:
         raise NotImplementedError
@@ -70,9 +71,10 @@ class DescribedOperations:
         return http_requests.quote_body(response)
 
     def take_remarks(self) -> dict[str, Any]:
-        """Return what the harness should know besides the result: a response of a new form."""
-        response, self._new_response = self._new_response, None
-        return {"new_response": response} if response else {}
+        """Return what the harness should know besides the result: a response of a new form, or that of a delete."""
+        remarks = {"new_response": self._new_response, "response": self._delete_response}
+        self._new_response = self._delete_response = None
+        return {name: response for name, response in remarks.items() if response}
 
     def _perform_role(self) -> Any:
         if not self._is_role_by_acceptance("role"):
@@ -112,7 +114,11 @@ class DescribedOperations:
         if _matches_any(operation["mismatch"], response, key):
             return False
         self._check_refusal(function, response, key)
-        return self._interpret(function, operation, values, response)
+        result = self._interpret(function, operation, values, response)
+        if function == "delete":
+            found_nothing = response.status in _GONE or _is_missing(operation, response, key)
+            self._delete_response = {**_as_plain_data(response, key), "found_nothing": found_nothing}
+        return result
 
     def _send_requests(self, operation: OperationTemplate, values: dict[str, Any], key: str) -> ServiceResponse:
         """Send the request of an operation, and then its second one if the first has changed nothing."""

@@ -72,6 +72,14 @@ def test_a_broken_store_is_found(tmp_path, flaw, fault, anomaly, headline):
     assert result.findings[0].anomaly == anomaly
     assert headline in output
     assert "before any other replica had it" not in output
+    assert ("with the response 200 true" in result.findings[0].sentence) == (anomaly == "resurrected key")
+
+
+def test_a_delete_that_finds_nothing_proves_no_resurrection(tmp_path):
+    partition = {"partition": {"target": "n3", "at_seconds": [0.7], "for_seconds": 3}}
+    _, result = run(tmp_path, {"flaw": "deletes-need-peers"}, [partition])
+    assert result.verdict == "valid"
+    assert any("found nothing (404" in error.text for error in result.client_errors)
 
 
 def test_the_line_is_suggested_once_after_stale_reads(tmp_path):
