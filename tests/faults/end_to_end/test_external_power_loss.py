@@ -9,7 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
-from tests.support.file_store_runs import STORE, completed, run_until
+from tests.support.file_store_runs import STORE, completed, run_until, verdict_of_checkers
 from tests.support.snapshots import message_contains, message_matches, wording
 from tests.support.wired import require_disk_errors, require_strace
 
@@ -73,7 +73,7 @@ def test_a_startup_file_that_was_lost_is_named_and_the_crash_is_reported_once(tm
     assert len(completed(history, "died")) == 1
 
 
-def test_a_store_that_syncs_is_not_accused_after_a_pause_and_every_mapped_file_is_named(tmp_path: Path) -> None:
+def test_a_store_that_syncs_holds_also_after_a_pause_and_every_mapped_file_is_named(tmp_path: Path) -> None:
     mapper = (
         "import mmap, time; files = [open(f'table{number}', 'w+b') for number in range(5)]; "
         "[(file.truncate(9), mmap.mmap(file.fileno(), 0)) for file in files]; open('mapped', 'w')"
@@ -84,11 +84,24 @@ def test_a_store_that_syncs_is_not_accused_after_a_pause_and_every_mapped_file_i
     }
     faults = {"both": [POWER, {"pause": {"at_seconds": [0], "for_seconds": 0.1}}]}
     results, history = run_until(tmp_path, has_read_after_restart, script, faults=faults)
-    verdicts = {check["checker"]: check["verdict"] for check in results["checks"]}
-    assert (verdicts["linearizable"], verdicts["faults"]) == ("valid", "unknown"), results["reason"]
+    assert verdict_of_checkers(results) == "valid", results["reason"]
     assert snapshot("bytes that were not synced") in wording(str(completed(history, "inject")))
     tables = ", ".join(f"n1/table{number}" for number in range(5))
     assert any(f"could not be tracked: {tables} (mapped into memory)" in note for note in results["notes"])
+
+
+def test_a_mapped_file_with_content_keeps_a_power_loss_from_passing(tmp_path: Path) -> None:
+    mapper = (
+        "import mmap, time; file = open('table', 'w+b'); file.truncate(9); table = mmap.mmap(file.fileno(), 0); "
+        "table[:4] = b'data'; open('mapped', 'w'); time.sleep(999)"
+    )
+    script = {
+        "store": f"until [ -e mapped ]; do sleep 0.1; done; exec {STORE}",
+        "mapper": f'exec $PYTHON -ISc "{mapper}"',
+    }
+    results, _ = run_until(tmp_path, has_read_after_restart, script, faults=POWER)
+    (doubt,) = (check for check in results["checks"] if check["checker"] == "faults")
+    assert (doubt["verdict"], "n1/table" in doubt["sentence"]) == ("unknown", True)
 
 
 def test_a_traced_replica_that_dies_has_its_exit_code_though_its_child_lives(tmp_path: Path) -> None:
