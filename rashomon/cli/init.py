@@ -23,7 +23,12 @@ from rashomon.cli.compose.summary import (
 from rashomon.cli.new_system import clients
 from rashomon.cli.new_system.clients import BUILTIN_CLIENTS, BUILTIN_REQUESTS, NewClient
 from rashomon.cli.new_system.examples import client_from_examples, suggest_examples
-from rashomon.cli.new_system.passwords import environment_with, learn_passwords_of_file, origin_of, without_passwords
+from rashomon.cli.new_system.passwords import (
+    describe_passwords,
+    environment_with,
+    learn_passwords_of_file,
+    without_passwords,
+)
 from rashomon.cli.new_system.replicas import ComposeSetup, Ports, ReplicaSetup
 from rashomon.cli.new_system.restarts import RestartCheck, check_restarts
 from rashomon.cli.new_system.sql import URL_BY_CLIENT, check_url, client_from_url, is_sql_url
@@ -126,9 +131,10 @@ def init_command(
         check_url(client, is_running=bool(addresses))
     try:
         start = _read_file(compose_file, replicas, is_sql) if compose_file else _prompt_for_setup(script, addresses)
-        start = _with_password_variables(start)
         name = _prompt("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
+        start = without_passwords(start, name)
+        click.get_current_context().with_resource(environment_with(start.passwords))
         if recordings:
             _init_recording(start, name, port, recordings)
             return
@@ -149,14 +155,6 @@ def init_command(
     if client == "http" and not start.system and (advice := suggest_examples(start, (compose_file or Path()).parent)):
         new_client.remarks.append(advice)
     _write_system(name, start, new_client)
-
-
-def _with_password_variables(start: ReplicaSetup) -> ReplicaSetup:
-    """Replace the passwords of the start commands by variables, which are set until the command ends."""
-    start = without_passwords(start)
-    unset = [name for name, password in start.passwords.items() if os.environ.get(name) != password]
-    click.get_current_context().with_resource(environment_with(start.passwords))
-    return start._replace(unset_variables=unset)
 
 
 def _init_from_examples(start: ReplicaSetup, name: str, port: int | None, examples: Path, program: str) -> None:
@@ -223,13 +221,9 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
     measured = ["Measured:", *rows] if rows else []
     compose = start.compose
     warnings = warnings_about(compose.project, compose.guess, compose.replicas) if compose else ()
-    exports = [
-        f"Before a run, set the environment variable {variable} to {origin_of(start.passwords[variable], start)}."
-        for variable in start.unset_variables
-    ]
     for sentence in (
         *client.remarks,
-        *map(visible, exports),
+        *describe_passwords(start),
         *measured,
         *restarts.sentences,
         *warnings,

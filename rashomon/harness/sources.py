@@ -63,12 +63,6 @@ class CodeSource:
         """
         return find_code(self.name)
 
-    def settings(self) -> Any:
-        """Return the parsed system description, or None if there is none."""
-        with suppress(OSError, ValueError, yaml.YAMLError):
-            return _parse(self.copied_file.read_text("utf-8")) if self.copied_file else None
-        return None
-
     def locate_options(self, options: Mapping[str, Any], directory: Path) -> Mapping[str, Any]:
         """Return a system's options with the paths in them made absolute, resolved against `directory`."""
         return options
@@ -260,12 +254,8 @@ def files_of_system(path: Path) -> list[Path]:
 
 
 @lru_cache(maxsize=16)  # each run needs the result several times
-def _parse(text: str) -> Any:
-    return yaml.safe_load(text)
-
-
 def _named_files(text: str) -> tuple[str, ...]:
-    description = _parse(text)
+    description = yaml.safe_load(text)
     return str(description.get("client", "")).rpartition(":")[0], str(description.get("compose", ""))
 
 

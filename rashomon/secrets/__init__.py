@@ -7,7 +7,6 @@
     redact.py         the secrets that this process knows, and the functions that hide them
     set_up.py         learns the secrets of a description and of the files that it names
     variables.py      replaces the secrets in shell commands by variables
-    references.py     keeps the secrets of a description out of `run.yaml`
 
 **A secret is recognized by its place, and then hidden everywhere,** because a server may log it without its name. A place
 is the one word that a name or a syntax marks. The other words near `password` or `-p` stay as they are.

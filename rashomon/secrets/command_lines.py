@@ -11,7 +11,7 @@ from rashomon.secrets.text import QUOTED, Place, places_in_text, places_of, valu
 
 _TOKEN = re.compile(
     r"""(?P<end>(?<!\S)#.*|[\n;|&()`])|\\\n"""
-    r"""|(?P<word>(?:'[^']*'|"(?:\\.|[^"\\])*"|\$\{[^}\n]*\}|\$\([^()\n]*\)|\\.|[^\s;|&()`\\,]|,(?!["']))+)"""
+    r"""|(?P<word>(?:'[^']*'|"(?:\\.|[^"\\])*"|\$\{[^}\n]{0,200}\}|\$\([^()\n]*\)|\\.|[^\s;|&()`\\,]|,(?!["']))+)"""
 )
 _IN_QUOTES = re.compile(r"""\[?(?:'([^']*)'|"((?:\\.|[^"\\])*)"|\\"(.*)\\")[,\]]*""", re.DOTALL)
 _OPTION = re.compile(r"--?([A-Za-z][\w.-]+)(?:=(.*))?", re.DOTALL)
@@ -52,13 +52,13 @@ _STATEMENTS = [
     re.compile(pattern, re.MULTILINE)
     for pattern in (
         rf"(?i:\bauth-pass|\b(?:add_user|change_password))[ \t]+\S+[ \t]+{_ARGUMENT}",
-        rf"""(?:(?<![\w-])AUTH|-cli .* auth)[ \t]+(?:[^\s"']+[ \t]+)??{_ARGUMENT}{_END}""",
-        rf"\b(?:vault|bao) (?:login|operator unseal|token create.* -id)[ =]{_ARGUMENT}",
+        rf"""(?:(?<![\w-])AUTH|-cli .{{1,200}} auth)[ \t]+(?:[^\s"']+[ \t]+)??{_ARGUMENT}{_END}""",
+        rf"\b(?:vault|bao) (?:login|operator unseal|token create.{{0,200}} -id)[ =]{_ARGUMENT}",
         rf"\buser add [\w.-]+:{_ARGUMENT}",
-        r"""(?i:\b(?:set)?user) \S+ (?:\S+ )*?on (?:\S+ )*?["'\\]?>([^\s"'>]+)""",
-        rf"(?i:\b(?:auth|login|changeUserPassword))\([^(),]*, *{QUOTED}\)",
+        r"""(?i:\b(?:set)?user) \S+ (?:\S+ ){0,4}?on (?:\S+ ){0,8}?["'\\]?>([^\s"'>]+)""",
+        rf"(?i:\b(?:auth|login|changeUserPassword))\([^(),]{{0,200}}, *{QUOTED}\)",
         rf"\b(?:echo|printf)(?: -n| '%s(?:\\n)?')? +{_ARGUMENT}"
-        r"(?= *(?:>>? *\S*|\|.*)(?i:passw|pass\b|pw|secret|token|keyfile|cookie))",
+        r"(?= *(?:>>? *\S{0,200}|\|.{0,200})(?i:passw|pass\b|pw|secret|token|keyfile|cookie))",
         rf"(?:pw|password-?)file[= ]<\((?:echo|printf) +{_ARGUMENT}",
         r"""(?<![^\s"'])[\w.*-]+:(?:\d+|\*):[\w*-]+:[\w*-]+:([^\s"']+)""",  # a line of .pgpass
         r"""(?:[?&]key=|(?<!\S)--key[ =])["']?([\w+=-]{8,})(?![^\s&"'])""",

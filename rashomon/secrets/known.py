@@ -17,6 +17,8 @@ MIN_SECRET_LENGTH = 6
 """A shorter secret is hidden only as a whole word, because other words and numbers contain it by chance."""
 _MIN_WORD_LENGTH = 3
 """A shorter secret is hidden only in its place."""
+_MAY_MARK_PASSWORD = re.compile(r"(?i)pass|pw|auth|secret|token|identified|[@>]|:\*:|\s-[apuw]")
+"""Saves the parsing of most lines of a log, which may all have a password such as `postgres` as a name."""
 
 
 @dataclass(frozen=True)
@@ -55,7 +57,7 @@ class KnownSecrets:
         """Yield the start and the end of each secret in a text."""
         for pattern in filter(None, [self.long_pattern, self._short_pattern]):
             yield from (match.span() for match in pattern.finditer(text))
-        if any(value in text for value in self._indistinct_values):
+        if any(value in text for value in self._indistinct_values) and _MAY_MARK_PASSWORD.search(text):
             places = places_in_script(text)
             yield from ((place.start, place.end) for place in places if place.value in self._indistinct_values)
 

@@ -29,10 +29,10 @@ _NO_VALUE = re.compile(
     r"(?i:true|false|yes|no|on|off|null|none|nil|enabled|disabled|required|optional|localhost)"
     r"|trust|reject|peer|ident|md5|scram-sha-256|simple|basic|jwt(,.*)?|(mysql_native|caching_sha2|sha256)_password|access_token"
     r"|127\.0\.0\.1|0\.0\.0\.0|\W*|\*{3}.*|%s|\{[\w.]+\}?|<[\w -]+>|\$\d|(\$[({]|`).*"
-    r"|(\.{0,2}|~|\$\w+)/[a-z\d_./-]*|\S+\.(key|pem|crt|txt|json|conf)|\w+://[^@]*",
+    r"|(\.{0,2}|~|\$\w+)/[a-z\d_./-]*|\S+\.(key|pem|crt|txt|json|conf)|\w+://[^@]*|\S+:\d+:\d+",
     re.DOTALL,
 )
-"""Matches a switch, a method of authentication, a placeholder, an expression, a path or an address."""
+"""Matches a switch, a method of authentication, a placeholder, an expression, a path, an address or a position in a file."""
 _ORDINARY_WORD = re.compile(
     r"postgres(ql)?|mysql|mariadb|redis|mongo(db)?|root|admin|user|guest|test|example|default|pass(word)?|token|app|dev"
     r"|repl|replica(tion|tor)?|primary|standby|master|leader|follower|majority|cluster|server|data(base)?|local|production|profile"

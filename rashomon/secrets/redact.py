@@ -145,6 +145,11 @@ def learn_from_journal(descriptor: int) -> bool:
     return bool(lines)
 
 
+def holds_secret(name: str, value: object) -> bool:
+    """Return whether a variable or an option with this name and value has a secret."""
+    return any(_secrets_of_variables([(name, str(value))]))
+
+
 def _secrets_of_variables(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
     """Yield the values of the variables that are named like secrets, and the secrets within other values, such as URLs."""
     for name, value in variables:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -14,13 +14,24 @@ import yaml
 
 from rashomon.secrets.command_lines import places_in_script
 from rashomon.secrets.names import VARIABLE, can_be_secret, is_any_key_name, is_secret_name
-from rashomon.secrets.redact import also_redact, learn_secrets, learn_variable_names, redact_known
-from rashomon.secrets.text import Place, hide_spans, places_in_text
+from rashomon.secrets.redact import (
+    also_redact,
+    holds_secret,
+    known_secrets,
+    learn_secrets,
+    learn_variable_names,
+    redact_known,
+)
+from rashomon.secrets.text import Place, hide_spans, merged, places_in_text
 
 CONFIGURATION = re.compile(r"\.(cfg|cnf|conf|config|hcl|ini|json|properties|toml|xml|ya?ml)")
 """Matches the suffix of a configuration file."""
 PROSE_KEYS = ("description", "record_name", "acknowledged", "refused", "missing", "save")
 """The keys of a description whose values are prose, responses or names."""
+STORED_SECRET = (
+    "every run would store the password in this setting: move it to the `options` of the system description, or export it as "
+    "a variable and let the script read that"
+)
 
 _MAX_FILES = 200
 _MAX_READ_BYTES = 256 * 1024
@@ -92,6 +103,38 @@ def _without_places(comment: str) -> str:
     """Hide the secrets of a comment, which may be an old setting or command."""
     places = [*places_in_text(comment), *(places_in_script(comment) if " -" in comment else ())]
     return hide_spans(comment, [(place.start, place.end) for place in places if place.is_literal])
+
+
+def secret_by_position(path: Path) -> dict[str, str]:
+    """Return the secrets of a script by their line and column, such as `3:14`."""
+    learn_script(text := _read(path))
+    secrets = {}
+    for start, end in merged(known_secrets().spans(text)):
+        line, column = text.count("\n", 0, start) + 1, start - text.rfind("\n", 0, start)
+        secrets[f"{line}:{column}"] = text[start:end]
+    return secrets
+
+
+def export_secrets(position_by_variable: Mapping[str, str], here: Path) -> None:
+    """Set each variable that is unset to the secret at a position such as `start.txt:3:14`, if a secret is still there."""
+    for variable, position in position_by_variable.items():
+        name, line, column = position.rsplit(":", 2)
+        if secret := secret_by_position(here / name).get(f"{line}:{column}"):
+            os.environ.setdefault(variable, secret)
+    learn_variable_names(position_by_variable)
+
+
+def key_with_secret(data: Any, path: tuple[str | int, ...] = ()) -> tuple[str | int, ...] | None:
+    """Return the keys that lead to a secret which parsed YAML spells out, unless it is an ordinary word."""
+    if isinstance(data, dict | list):
+        items = data.items() if isinstance(data, dict) else enumerate(data)
+        return next(filter(None, (key_with_secret(value, (*path, key)) for key, value in items)), None)
+    if "systems" in path[-1:] or path[-2:-1] == ("systems",):  # the URL of a database is stored without its password
+        return None
+    name = str(path[-1])
+    places = places_in_script(str(data)) or ([Place(0, str(data), "password")] if holds_secret(name, data) else [])
+    secrets = (place.value for place in places if place.is_literal and not is_any_key_name(name.upper()))
+    return path if any(map(known_secrets().is_distinctive, secrets)) else None
 
 
 def existing_files(names: Iterable[str], here: Path) -> Iterator[Path]:

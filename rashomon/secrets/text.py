@@ -16,7 +16,9 @@ _MAY_HAVE_PLACE = re.compile(rf"{NAME_PART}|@|identified|bearer|begin|hook")
 _NAME = re.compile(
     r"""(?<![\w.])(?P<name>[A-Za-z_][\w.-]{0,80}+)(?P<quote>\\?["'])?(?P<sign>[ \t]*(?:=>|=(?!=)|:(?![-?=:/]))[ \t]*)"""
 )
-_VALUE = re.compile(rf"""{QUOTED}|["']?((?:(?:Bearer|Basic|Token|ApiKey) +)?(?:\$\{{[^}}\n]*\}}|[^\s"'])+)""")
+_VALUE = re.compile(
+    rf"""{QUOTED}|["']?((?:(?:Bearer|Basic|Token|ApiKey) +)?(?:\$\{{[^}}\n]{{0,200}}\}}|[^\s"']){{1,4096}})"""
+)
 _SCHEME = re.compile(r"(?i:Bearer|Basic|Token|ApiKey) +")
 _END_OF_VALUE = re.compile(r"[&;,][\w -]+=|\\[nr]|[,;\\)}\]`]*$")
 _WHOLE_REFERENCE = re.compile(rf"(?:{VARIABLE.pattern}|\{{\w+\}})(?=[&;,\\)}}\]`]|$)")
@@ -26,9 +28,9 @@ _NAME_BY_PATTERN = {
         "password"
     ),
     re.compile(rf"(?i)\bidentified(?: (?:with|via) \S+)? (?:by|using)(?: password)?[ (]+{QUOTED}"): "password",
-    re.compile(rf"(?:\bPASSWORD|(?i:\b(?:role|user) \S+ (?:\w+ )*?password))(?: FOR \S+ =)?[ (]+E?{QUOTED}"): "password",
-    re.compile(r"(?i)<[\w-]*(?:password|passwd|secret|token)>([^<]+)</"): "password",
-    re.compile(r"""https://(?:hooks\.[\w.-]+|[\w./-]*webhook[\w.-]*)/([^\s"']+)"""): "token",
+    re.compile(rf"(?:\bPASSWORD|(?i:\b(?:role|user) \S+ (?:\w+ ){{0,10}}?password))(?: FOR \S+ =)?[ (]+E?{QUOTED}"): "password",
+    re.compile(r"(?i)<[\w-]{0,80}(?:password|passwd|secret|token)>([^<]+)</"): "password",
+    re.compile(r"""https://(?:hooks\.[\w.-]+|[\w./-]{0,200}webhook[\w.-]{0,200})/([^\s"']+)"""): "token",
     re.compile(r"\bBearer +(?![a-z]{1,8}\b(?![-.]\w))([\w.~+/=-]+)"): "token",
     re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY[A-Z ]*-----\s*(.+?)\s*(?:-----END|\Z)", re.DOTALL): "private_key",
 }  # fmt: skip

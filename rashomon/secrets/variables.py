@@ -10,9 +10,6 @@ from typing import NamedTuple
 from rashomon.secrets.known import KnownSecrets
 from rashomon.secrets.text import merged
 
-_VARIABLE = "RASHOMON_PASSWORD"
-"""The variable for the first secret. No program reads it by itself, unlike `PGPASSWORD`. Later secrets get a number."""
-
 _SPECIAL = re.compile(r"""[\\$`"']""")
 _SYNTAX = re.compile(
     r"""\\.|(?P<single>\$'(?:\\.|[^'\\])*'|'[^']*')|(?<![^\s;])#[^\n]*|<<<|"|\$?\(|\)|\n"""
@@ -40,12 +37,12 @@ class _Literal(NamedTuple):
 
 
 class PasswordVariables:
-    """Gives each secret a variable. `other_text` has the names that are taken."""
+    """Gives each secret a variable: `name`, and then `name` with a number. `other_text` has the names that are taken."""
 
-    def __init__(self, secrets: KnownSecrets, other_text: str = "") -> None:
+    def __init__(self, secrets: KnownSecrets, name: str, other_text: str = "") -> None:
         self._secrets = secrets
-        names = (f"{_VARIABLE}_{number}" if number > 1 else _VARIABLE for number in count(1))
-        self._free_names = (name for name in names if not re.search(rf"\b{name}\b", other_text))
+        names = (f"{name}_{number}" if number > 1 else name for number in count(1))
+        self._free_names = (free for free in names if not re.search(rf"\b{free}\b", other_text))
         self.by_secret: dict[str, str] = {}
 
     def substitute(self, command: str) -> str:

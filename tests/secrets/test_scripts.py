@@ -118,8 +118,8 @@ def test_a_secret_of_a_script_is_hidden_everywhere(tmp_path, script):
 
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_init_replaces_a_secret_by_a_variable_that_the_analysis_shows(script):
-    start = without_passwords(ReplicaSetup({"run": script.format("swordfish")}))
-    assert start.passwords in ({"RASHOMON_PASSWORD": secret} for secret in ("swordfish", "ann:swordfish"))
+    start = without_passwords(ReplicaSetup({"run": script.format("swordfish")}), "my-db")
+    assert start.passwords in ({"RASHOMON_MY_DB_PASSWORD": secret} for secret in ("swordfish", "ann:swordfish"))
     assert "swordfish" not in start.keys["run"]
     learn_script(start.keys["run"])
     assert Secrets().hide_in_script(start.keys["run"]) == start.keys["run"]
@@ -148,16 +148,18 @@ def test_bash_gets_the_same_words_from_the_variable(script):
     def output(text, **variables):
         return subprocess.run(["bash", "-euc", text], env=variables, capture_output=True, check=True).stdout
 
-    replaced = PasswordVariables(KnownSecrets().plus(["tiger!4*"])).substitute(script.replace("SECRET", "tiger!4*"))
+    replaced = PasswordVariables(KnownSecrets().plus(["tiger!4*"]), "WORD").substitute(
+        script.replace("SECRET", "tiger!4*")
+    )
     assert "tiger" not in replaced
-    assert output(replaced, RASHOMON_PASSWORD="tiger!4*") == output(script.replace("SECRET", "tiger!4*"))
+    assert output(replaced, WORD="tiger!4*") == output(script.replace("SECRET", "tiger!4*"))
 
 
 @pytest.mark.parametrize("script", ['server --password "tiger\\$4"', "server --password tiger$4x"])
 def test_a_password_that_the_shell_changes_is_not_guessed(script):
     learn_script(script)
     with pytest.raises(UnclearSecret):
-        PasswordVariables(known_secrets()).substitute(script)
+        PasswordVariables(known_secrets(), "WORD").substitute(script)
 
 
 @pytest.mark.parametrize("password", ["postgres", "shopper", "x"])

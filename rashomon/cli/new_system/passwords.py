@@ -11,8 +11,9 @@ from typing import Any
 from rashomon.cli.new_system.replicas import ReplicaSetup
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.start_lines.lines import StartLine
+from rashomon.harness.text import join_names
 from rashomon.secrets.redact import known_secrets, reread_environment
-from rashomon.secrets.set_up import learn_files, learn_script
+from rashomon.secrets.set_up import learn_files, learn_script, secret_by_position
 from rashomon.secrets.variables import PasswordVariables, UnclearSecret
 
 _COMMAND_KEYS = ("start", "run", "restart", "after_each_start")
@@ -25,32 +26,39 @@ def learn_passwords_of_file(path: Path) -> None:
     learn_files(text, Path.cwd())
 
 
-def without_passwords(start: ReplicaSetup) -> ReplicaSetup:
-    """Return a set-up whose commands have variables in place of their passwords. Raises `BadInput`."""
+def without_passwords(start: ReplicaSetup, system: str) -> ReplicaSetup:
+    """Return a set-up whose commands have variables in place of their passwords. Raises `BadInput`.
+
+    No program reads these variables by itself, unlike `PGPASSWORD`.
+    """
     learn_script(start.keys.get("run", ""))
-    variables = PasswordVariables(known_secrets(), str(start.keys))
+    secrets = secret_by_position(start.lines_file) if start.lines_file else {}
+    position_by_secret = {secret: f"{start.lines_file}:{position}" for position, secret in reversed(secrets.items())}
+    variables = PasswordVariables(
+        known_secrets(), f"RASHOMON_{system.upper().replace('-', '_')}_PASSWORD", str(start.keys)
+    )
     try:
         keys = _replaced(start.keys, variables)
     except UnclearSecret as error:
         raise BadInput(
-            f"the shell would change {origin_of(error.secret, start)}, so it cannot be kept out of the description: "
-            'export it as a variable, and write "$NAME" in its place'
+            f"{position_by_secret.get(error.secret, start.lines_file or '--run')}: the shell would change this password, so "
+            'it cannot be kept out of the description: export it as a variable, and write "$NAME" in its place'
         ) from None
-    if variables.by_secret and "start" in keys:
-        checks = (f'"${{{name}:?export it first}}"' for name in variables.by_secret.values())
-        keys["start"] = [f": {' '.join(checks)}", *keys["start"]]
+    passwords = {name: secret for secret, name in variables.by_secret.items()}
+    positions = {name: position_by_secret[secret] for name, secret in passwords.items() if secret in position_by_secret}
+    if passwords and "start" in keys:
+        checks = (f'"${{{name}:?export this password}}"' for name in passwords)
+        keys |= {"start": [f": {' '.join(checks)}", *keys["start"]], "passwords": positions}
         start = start._replace(lines=list(map(StartLine.model_validate, keys["start"])))
-    return start._replace(keys=keys, passwords={name: secret for secret, name in variables.by_secret.items()})
+    unset = [name for name, secret in passwords.items() if name not in positions and os.environ.get(name) != secret]
+    return start._replace(keys=keys, passwords=passwords, unset_variables=unset)
 
 
-def origin_of(password: str, start: ReplicaSetup) -> str:
-    """Return a phrase that says where the user has typed a password."""
-    if not start.lines_file:
-        return "the password in the command of --run"
-    text = _text_of(start.lines_file)
-    position = min((first for first, end in known_secrets().spans(text) if text[first:end] == password), default=0)
-    lines = text[:position].split("\n")
-    return f"the password in line {len(lines)} of {start.lines_file}, at column {len(lines[-1]) + 1}"
+def describe_passwords(start: ReplicaSetup) -> Iterator[str]:
+    if start.keys.get("passwords"):
+        yield f"The description has no passwords. Runs read them from {start.lines_file}, so keep that file as it is."
+    if start.unset_variables:
+        yield f"Before a run, set {join_names(start.unset_variables)} to what the description has replaced with that name."
 
 
 @contextmanager

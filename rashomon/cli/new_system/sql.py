@@ -141,6 +141,8 @@ def _variable_of_secret(start: ReplicaSetup, secret: str, value: str, usual_vari
     A run prefers the value of the first service that has the variable, such as the `PGPASSWORD` of a standby. The user
     is never asked to set the `usual_variable`, because the client programs in start lines and scripts would read it too.
     """
+    if of_lines := [name for name, password in start.passwords.items() if password == value]:
+        return of_lines[0], True
     services = start.compose.replicas if start.compose else ()
     of_services = ChainMap(*(dict(service.environment) for service in services))
     for name, known in of_services.items():

@@ -31,6 +31,7 @@ from rashomon.harness.workloads.workload import Workload, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.registry import UnknownName, declared_traits
+from rashomon.secrets.redact import holds_secret
 
 SIMULATED_SERVER_RATE = 30.0
 """The default number of operations per second for servers in virtual time, where each operation costs CPU time."""
@@ -40,7 +41,7 @@ _Chosen = TypeVar("_Chosen", Named, FaultChoice)
 
 def complete_case(case: RunSpec, system: System) -> RunSpec:
     """Return the case with all defaults filled in for its system, workload, faults, clients and checkers."""
-    case = system.with_defaults(case).model_copy(update={"system": _complete(case.system, system.Options)})
+    case = system.with_defaults(case).model_copy(update={"system": _complete_system(case.system, system)})
     case = cluster_rules(case.cluster_kind).resolve_options(case)
     case = with_promised_checkers(case, system)
     if case.cluster_kind.runs_servers:
@@ -311,6 +312,14 @@ def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
         if system.leader_role and "leader_role" in fields:
             options[name] = {"leader_role": system.leader_role, **options.get(name, {})}
     return case.checks.model_copy(update={"options": options})
+
+
+def _complete_system(chosen: Named, system: System) -> Named:
+    """Fill in the default options, apart from the secrets, which stay in the system description."""
+    complete = _complete(chosen, system.Options)
+    options = {name: value for name, value in complete.options.items() if not holds_secret(name, value)}
+    stated = {name: complete.options[name] for name in chosen.options}
+    return complete.model_copy(update={"options": options | stated})
 
 
 def _complete(chosen: _Chosen, model: type[BaseModel]) -> _Chosen:

@@ -79,6 +79,7 @@ from rashomon.harness.systems.external_loader import reject_ignored_keys
 from rashomon.harness.systems.http.document import DescriptionDocument
 from rashomon.harness.yaml_document import Document, DocumentError, KeyPath, explain, read_document
 from rashomon.node.registry import RenamedWord, unknown_name
+from rashomon.secrets.set_up import STORED_SECRET, key_with_secret
 
 _log = logging.getLogger(__name__)
 
@@ -303,9 +304,21 @@ def _load(
     is_builtin = path.resolve().parent == BUILTIN_CAMPAIGNS.resolve()  # it is written for all kinds of cluster
     is_finding = path.match("finding-*.yaml") and path.with_name(SEARCH_STATE).exists()
     if not (is_generated or is_builtin or is_finding):
+        _reject_secrets(document)
         _check_effects(document, effects, left_to_search)
         _check_systems(path, cases)
     return document, cases
+
+
+def _reject_secrets(document: Document) -> None:
+    """Reject a password in the options or the scripts of a campaign. A replay needs them, so they cannot be redacted."""
+
+    def stored(entry: Mapping[str, Any]) -> dict[str, Any]:
+        return {key: entry.get(key) for key in ("systems", "faults", "checks")}
+
+    cases = list(map(stored, document.data.get("cases") or ()))
+    if place := key_with_secret({**stored(document.data), "cases": cases}):
+        raise document.error(STORED_SECRET, place)
 
 
 def _check_effects(document: Document, effects: SettingEffects, unchecked_owners: Collection[str]) -> None:

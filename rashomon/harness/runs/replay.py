@@ -59,7 +59,6 @@ from rashomon.harness.workloads.workload import keys_of, operation_of
 from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code
-from rashomon.secrets.references import has_references, without_references
 
 _MAX_CHANGES_LISTED = 3
 _SAMPLED_OPERATIONS = 10
@@ -89,13 +88,7 @@ def read_spec(directory: Path) -> RunSpec:
             f"{directory / 'run.yaml'}: {missing[0]!r} is missing, so the run can't be repeated: "
             "the file was truncated or edited"
         )
-    data = spec.model_dump(mode="json")
-    if not has_references(data) or (description := source_of(spec.system.name).settings()) is None:
-        return spec
-    try:
-        return RunSpec.model_validate(without_references(data, description))
-    except KeyError as error:
-        raise BadInput(f"{spec.system.name} no longer has {error}, whose secret the run needs: restore it") from None
+    return spec
 
 
 def read_spec_of_any_format(directory: Path) -> tuple[RunSpec, int, list[str]]:

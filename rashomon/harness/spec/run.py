@@ -36,7 +36,6 @@ from rashomon.harness.spec.simulation import SimulationSpec as SimulationSpec
 from rashomon.harness.spec.trigger import Trigger as Trigger
 from rashomon.harness.spec.trigger import TriggerEvent as TriggerEvent
 from rashomon.node.protocol import SERVER, SPARE
-from rashomon.secrets.references import with_references
 
 FORMAT = 2
 """The format version of a run's files, as stored in `run.yaml`. A `run.yaml` without a version has format 1."""
@@ -464,10 +463,8 @@ class RunSpec(ExtensibleSpec):
         yield from (name for name in dict.fromkeys(names) if source_of(name).is_external)
 
     def as_yaml(self) -> str:
-        """Return the spec as YAML, in the format of `run.yaml`, without the secrets of its system description."""
-        data = with_references(
-            {"format": FORMAT, **self.model_dump(mode="json")}, source_of(self.system.name).settings()
-        )
+        """Return the spec as YAML, in the format of `run.yaml`."""
+        data = {"format": FORMAT, **self.model_dump(mode="json")}
         return yaml.safe_dump(data, sort_keys=False, allow_unicode=True)
 
     def save(self, path: Path) -> None:

@@ -29,7 +29,7 @@ _MODEL_METHODS = ("model_dump", "model_validate")
 """The prefixes that pydantic does not allow in the name of a field."""
 _ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions", "maintenance", "command", "sql")
 _NOT_WITH_START = ("run", "kinds", "setup", "prepare", "assemble", "user")
-_ONLY_WITH_START = ("after_each_start", "start_together", "failed_restart")
+_ONLY_WITH_START = ("passwords", "after_each_start", "start_together", "failed_restart")
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 _LEADER = "leader"
 _FOLLOWER = "follower"
@@ -57,8 +57,8 @@ class Description(BaseModel):
     - `$MEMBERS` and `$STATE`: the initial members and `new`. For a replica that joins later, the members at that time
       and `existing`.
 
-    The description and the options are copied into every run directory, so keep passwords and tokens in environment
-    variables.
+    The description is copied into every run directory, with `***` for the passwords and tokens that Rashomon recognizes.
+    Keep any others in environment variables.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
@@ -132,6 +132,11 @@ class Description(BaseModel):
         default="",
         description="A file with lines of the form `NAME=value`, such as `.env`, whose variables the commands of `start` get. "
         "It is read at every start, and never copied. A relative path starts at the directory of the description.",
+    )
+    passwords: dict[str, Annotated[str, Field(pattern=r".:\d+:\d+$")]] = Field(
+        default={},
+        description="For each variable that stands for a password in `start`, the file, line and column from which it is read "
+        "if it is unset, as in `{RASHOMON_DB_PASSWORD: start.txt:3:14}`.",
     )
     open_input: bool = Field(
         default=False,

@@ -348,10 +348,6 @@ class ExternalSystem(System):
         """Return the port of this machine that leads to `http.port` when the user runs the system, if that is known."""
         return None
 
-    def redacted_files(self) -> dict[Path, str]:
-        """Return the text to store in a run directory for each file that usually has passwords, by its resolved path."""
-        return {}
-
     @property
     def client_command(self) -> list[str]:
         """The interpreter, the client class and its options as JSON, for starting `executables/clients.py`."""

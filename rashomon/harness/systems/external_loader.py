@@ -34,7 +34,7 @@ from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.systems.system import SystemOptions
 from rashomon.harness.yaml_document import Document, DocumentError, explain, read_document
 from rashomon.node.registry import UnknownName
-from rashomon.secrets.set_up import learn_description
+from rashomon.secrets.set_up import STORED_SECRET, export_secrets, key_with_secret, learn_description
 
 _log = logging.getLogger(__name__)
 
@@ -157,6 +157,9 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         description = Description.model_validate(document.data)
     except ValidationError as error:
         raise document.error(*explain(error, Description)) from error
+    if place := key_with_secret({"survives": description.survives, "search_options": description.search_options}):
+        raise document.error(STORED_SECRET, place)
+    export_secrets(description.passwords, path.parent)
     source = _read_client_class(description, document) if description.client else None
     client = _client_of(description, path, source)
     if description.role_from:

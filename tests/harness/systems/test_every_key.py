@@ -9,6 +9,7 @@ from __future__ import annotations
 import copy
 import inspect
 import json
+import os
 from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
@@ -60,6 +61,7 @@ STARTS: dict[str, dict[str, Any]] = {
         ],
         "data_paths": ["data"],
         "env_file": "variables",
+        "passwords": {"RASHOMON_PASSWORD": "start.txt:1:9"},
         "open_input": True,
         "after_each_start": "unseal",
         "start_together": True,
@@ -234,6 +236,7 @@ class Descriptions:
         for name in ("cat.png", "cat.pngx"):
             (directory / name).touch()
         (directory / "variables").write_text("SIZE=1\n")
+        (directory / "start.txt").write_text("DB_PASS=walrus01\n")
 
     def load(self, data: dict[str, Any]) -> ExternalSystem | None:
         """Return the system, or None if the description is rejected. `error` then has the reason."""
@@ -284,6 +287,7 @@ def observe(system: ExternalSystem) -> list[object]:
     """Return what a system hands to the rest of the harness."""
     description, options = system.description, system.options.model_dump()
     seen: list[object] = [description.description]  # `rashomon list systems` prints it
+    seen.append(os.environ.pop("RASHOMON_PASSWORD", None))  # loading the description has set it
     seen.append(description.version)  # the analysis of a search runs it
     seen += [system.replicas, system.parts, system.addresses, system.services(1), getattr(system, "compose_path", None)]
     seen += [system.leader_role, system.record_name, system.survived_faults, system.ready_seconds]

@@ -15,7 +15,7 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
@@ -332,6 +332,11 @@ def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
 def _logs_of_cluster(record: ClusterRecord) -> dict[str, str]:
     """Return the current logs of a running cluster, by name, with secrets redacted."""
     logs = failed_starts.read_logs(record.data)
+    if "system" in record.facts:
+        from rashomon.harness.systems.external_loader import load_external_system  # slow to import
+
+        with suppress(BadInput):
+            load_external_system(record.facts["system"])  # learns the secrets of the description
     if "compose_project" in record.facts:
         from rashomon.harness.clusters.hosts.docker.detached_project import logs_of_containers
 

@@ -24,12 +24,12 @@ from rashomon.harness.systems.setup_requests import setup_function
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import OperationNeeds
 from rashomon.harness.yaml_document import validation_error
-from rashomon.secrets.redact import is_secret_name
+from rashomon.secrets.names import is_secret_name
 
 HTTP_ARGUMENTS = ("key", "value", "old", "new", "request_id")
 _GENERATED = ("request_id", "unique")
 """The placeholders that have a value in every request."""
-_CREDENTIAL_HEADER = re.compile(r"auth(?!or(?!iz))|cookie|token|api-?key|[cx]srf|session", re.IGNORECASE)
+_SESSION_NAME = re.compile(r"[cx]srf|session", re.IGNORECASE)
 
 
 def _check_ports(port: Any) -> Any:
@@ -162,9 +162,9 @@ class HttpDescription(BaseModel):
     def secret_names(self) -> set[str]:
         """The saved values that must not reach a stored file."""
         requests = list(self.requests())
-        headers = [text for step in requests for name, text in step.headers.items() if _CREDENTIAL_HEADER.search(name)]
+        headers = [text for step in requests for name, text in step.headers.items() if _is_credential(name)]
         cookies = {name for step in requests for name, source in step.save.items() if source.cookie}
-        named = {name for name in self.saved_names if is_secret_name(name) or _CREDENTIAL_HEADER.search(name)}
+        named = {name for name in self.saved_names if _is_credential(name)}
         return self.credential_names | cookies | named | (self.saved_names & placeholders_in(headers))
 
     def uses_request_id(self, request: HttpRequest) -> bool:
@@ -408,3 +408,8 @@ def needs_of(function: str, described: Collection[str]) -> list[OperationNeeds]:
     declared = [workload.operation_needs for workload in workloads_with_operation(function)]
     telling = set(described) - {DELETE}  # any service may have a delete
     return [needs[function] for needs in declared if len(needs.keys() & telling) >= min(2, len(needs))]
+
+
+def _is_credential(name: str) -> bool:
+    """Return whether a header or a saved value with this name identifies a user's session."""
+    return is_secret_name(name.upper()) or _SESSION_NAME.search(name) is not None
