@@ -4,7 +4,8 @@ operated_store.py PORT DIRECTORY [--sealed] [--bootstrap] [--recovery SECONDS] [
 
 With `--sealed`, it serves only after `GET /unseal`. It refuses `--bootstrap` on an existing directory, and `--lock` after a
 kill. A restart takes `--recovery` seconds, and then waits for the port `--awaits`. It exits unless `--needs` is open.
-With `--election SECONDS`, it refuses requests for that long after a restart.
+With `--election SECONDS`, it refuses requests for that long after a restart. With `--drain`, it keeps connections open, and
+exits only when its clients have closed them.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ parser.add_argument("port", type=int)
 parser.add_argument("directory", type=Path)
 parser.add_argument("--recovery", type=float, default=0)
 parser.add_argument("--election", type=float, default=0)
-for name in ("sealed", "bootstrap", "lock"):
+for name in ("sealed", "bootstrap", "lock", "drain"):
     parser.add_argument(f"--{name}", action="store_true")
 for name in ("needs", "awaits"):
     parser.add_argument(f"--{name}", type=int)
@@ -44,8 +45,10 @@ class Handler(BaseHTTPRequestHandler):
             status = 500
             body = b"no active node"
         self.send_response(503 if options.sealed else status)
+        body = b"the store is sealed" if options.sealed else body
+        self.send_header("Content-Length", str(len(body)))
         self.end_headers()
-        self.wfile.write(b"the store is sealed" if options.sealed else body)
+        self.wfile.write(body)
 
     def log_message(self, *arguments: object) -> None:
         pass
@@ -77,4 +80,7 @@ if __name__ == "__main__":
     (options.directory / "lock").touch()
     signal.signal(signal.SIGTERM, shut_down)
     options.elected_at = time.monotonic() + (options.election if is_restart else 0)
+    if options.drain:
+        Handler.protocol_version = "HTTP/1.1"
+        ThreadingHTTPServer.daemon_threads = False
     ThreadingHTTPServer(("127.0.0.1", options.port), Handler).serve_forever()

@@ -64,3 +64,12 @@ def test_replicas_start_together_only_if_their_order_does_not_matter(
 def test_an_error_that_every_start_logs_is_not_that_of_the_restart(tmp_path: Path) -> None:
     _, description = tried(tmp_path, "8001 one --bootstrap $(echo error: no plugin >&2)")
     assert description.failed_restart and "cannot bootstrap" in description.failed_restart.error
+
+
+@pytest.mark.long
+def test_a_server_that_waits_for_its_clients_does_not_count_as_stopped(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(restart_trial, "MAX_STOP_SECONDS", 2)
+    sentences, _ = tried(tmp_path, "8001 one --drain")
+    assert any(sentence.startswith("SIGTERM did not stop a replica") for sentence in sentences), sentences
