@@ -71,7 +71,7 @@ def test_a_replica_that_ignores_the_signal_is_killed_and_started_again(tmp_path)
 
 def test_a_version_that_never_starts_ends_the_upgrade_and_is_no_violation(tmp_path):
     system = describe(tmp_path, run=f"test $version = 1; exec {STORE}")
-    faults = {"upgrade": {"to": {"version": 9}, "at_seconds": [0.1], "for_seconds": 0.1}}
+    faults = {"upgrade": {"to": {"version": 9}, "at_seconds": [0.1]}}
     results, history = run_until(tmp_path, lambda events: completed(events, "heal"), systems=system, faults=faults)
     assert not completed(history, "inject")[0]["evidence"]["effective"] and verdict_of_checkers(results) == "unknown"
     assert any("check that the new version is installed" in event.get("doubt", "") for event in history)

@@ -83,6 +83,8 @@ def in_turn(*faults: dict[str, Any], seconds: float = 1.0) -> dict[str, Any]:
         for number, fault in enumerate(faults)
         for name, options in fault.items()
     ]
+    for options in (options for stream in streams for options in stream.values() if "between_seconds" in options):
+        del options["for_seconds"]  # a rolling restart has no duration
     return {"faults": {"all": streams}, "duration_seconds": 1 + len(faults) * (seconds + 0.5)}
 
 
