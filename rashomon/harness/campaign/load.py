@@ -67,7 +67,7 @@ from rashomon.harness.campaign.locate import (
     locate_systems,
 )
 from rashomon.harness.campaign.misplaced_limits import limit_advice, reject_misplaced_limits
-from rashomon.harness.campaign.unsent_operations import describe_unknown_operations
+from rashomon.harness.campaign.unsent_operations import check_operation_names
 from rashomon.harness.campaign.validate import leaderless_systems
 from rashomon.harness.errors import BadInput
 from rashomon.harness.sources import is_description_path, source_of
@@ -270,7 +270,7 @@ def campaign_entries(path: Path, is_simulated: bool = False) -> list[dict[str, A
             raise BadInput(f"{path}: the name of a system description must end with .yaml: rename the file")
         system = make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
         reject_ignored_keys(str(path))
-        for warning in describe_unknown_operations(str(path), system, [default_workload(system, None)]):
+        for warning in check_operation_names(str(path), system, [default_workload(system, None)]):
             _warn_once(warning)
         return [{"name": _to_campaign_name(path.stem), "systems": str(path.resolve())}]
     left_to_search = ("clients", "checks.options", *(("simulation",) if is_simulated else ()))
@@ -341,7 +341,7 @@ def _check_systems(path: Path, cases: Sequence[RunSpec]) -> None:
     for name, system in systems_by_name.items():
         reject_ignored_keys(name)
         workloads = [case.workload for case in cases if case.system.name == name]
-        for warning in describe_unknown_operations(name, system, workloads):
+        for warning in check_operation_names(name, system, workloads):
             _log.warning("warning: %s", warning)
     for name in leaderless_systems(cases, systems_by_name):
         _log.warning(

@@ -6,15 +6,20 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 
 from rashomon.harness.campaign.defaults import functions_of
+from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import Named, RunSpec
+from rashomon.harness.systems.class_client import ClassClient
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import join_names
 from rashomon.harness.workloads import HARNESS_WORKLOADS, WORKLOADS, make_workload, workloads_with_operation
 
 
-def describe_unknown_operations(name: str, system: System, workloads: Sequence[Named]) -> Iterator[str]:
-    """Yield a warning for each described operation that neither a built-in workload nor the campaign's `workloads` use."""
+def check_operation_names(name: str, system: System, workloads: Sequence[Named]) -> Iterator[str]:
+    """Reject a described operation that neither a built-in workload nor the campaign's `workloads` use.
+
+    For the method of a client class, which other code may call, yield a warning instead.
+    """
     names = {workload.name for workload in workloads}
     client = system.client_interface
     if client is None or not names or not names <= WORKLOADS.paths.keys():
@@ -28,7 +33,10 @@ def describe_unknown_operations(name: str, system: System, workloads: Sequence[N
     advice = f"rename it if it means {' or '.join(supported)}, or remove it" if supported else "remove it"
     for operation in sorted(unused - _operations_of(HARNESS_WORKLOADS)):
         if not workloads_with_operation(operation):
-            yield f"{name}: `{operation}` is never sent, because no workload has such an operation: {advice}"
+            sentence = f"{name}: `{operation}` is never sent, because no workload has such an operation: {advice}"
+            if not isinstance(client, ClassClient):
+                raise BadInput(sentence)
+            yield sentence
 
 
 def describe_unsent_operations(spec: RunSpec, system: System, sent: Collection[str]) -> list[str]:

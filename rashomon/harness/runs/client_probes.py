@@ -7,7 +7,7 @@ because they are harmless with a single replica:
     a read is retried until it finds a value                       hides stale replicas
     the key contains the replica's name, as in `f"{host}/{key}"`   a value written through n1 is never visible through n2
 
-The `client` checker reports the observations of these probes as notes.
+The `client` checker reports the observations of these probes as notes, except that retried reads make the verdict `unknown`.
 """
 
 from __future__ import annotations
@@ -40,7 +40,10 @@ The limit is low enough to detect a client that rotates its requests among three
 
 _READS_PER_SAMPLE = 3
 _RETRY_FACTOR = 3
-"""A client is assumed to retry reads if a missing key costs this many times as many requests as an existing key."""
+"""A client is assumed to retry reads if a missing key costs this many times as many requests as an existing key.
+
+Background traffic can make the estimate for an existing key too low, so that key counts as at least one request.
+"""
 
 
 def write_and_read_among(functions: Collection[str]) -> tuple[str, str] | None:
@@ -133,7 +136,11 @@ class _ClientProbe:
                 yield found_apart(writer, replica, REPLICATION_TIMEOUT_SECONDS)
                 return
             with_value = sum(self._requests(self._read, replica, key, _READS_PER_SAMPLE).values())
-            if self._read == "read" and 0 < _RETRY_FACTOR * with_value <= without_value:
+            if (
+                self._read == "read"
+                and with_value > 0
+                and _RETRY_FACTOR * max(with_value, _READS_PER_SAMPLE) <= without_value
+            ):
                 yield repeated_reads(
                     self._read, round(without_value / _READS_PER_SAMPLE), round(with_value / _READS_PER_SAMPLE)
                 )

@@ -121,7 +121,8 @@ class Description(BaseModel):
     failed_restart: FailedRestart | None = Field(
         default=None,
         description="A restart that failed when `rashomon init` tried it. That failure makes a run `unknown`, and `rashomon "
-        "explore` leaves out the faults that cause it. Remove this key once the replicas return.",
+        "explore` leaves out the faults that cause it, and ends as `unknown` unless the campaign leaves them out too. Remove "
+        "this key once the replicas return.",
     )
     data_paths: list[str] = Field(
         default=[],

@@ -124,9 +124,11 @@ def test_background_traffic_of_a_library_is_not_an_operation() -> None:
     ]
 
 
-def test_a_client_that_reads_until_there_is_something_is_noted() -> None:
-    (note,) = notes(OneCopy(tries=3))
-    assert wording(note).startswith(
+def test_a_client_that_reads_until_there_is_something_makes_the_run_unknown() -> None:
+    cluster = OneCopy(tries=3)
+    result = ClientErrors().check(list(probe_clients(cluster, type(cluster.machine).functions, 1.0)), CheckOptions())
+    assert result.verdict == "unknown"
+    assert wording(result.sentence).startswith(
         snapshot("a read that finds nothing sends 3 requests instead of 1: retrying until a value appears")
     )
     assert notes(OneCopy(tries=2)) == []

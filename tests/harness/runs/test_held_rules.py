@@ -457,7 +457,7 @@ def test_other_systems_with_stale_reads_need_no_overwrite():
     [
         (contacted_replicas("read", "n1", ["n1", "n2"]), ["", "own replica", ""]),
         (requests_sent({"n1": 1}), ["", "own replica", ""]),
-        (repeated_reads("read", 3, 1), ["", "plain reads", "plain reads"]),
+        (repeated_reads("read", 3, 1), ["decided", "plain reads", "plain reads"]),
         (found_apart("n1", "n2", 2), ["", "plain reads", "plain reads"]),
         (shared_state(["CACHE"]), ["no client state"] * 3),
         (requests_sent({"n1": 100}), ["", "", ""]),

@@ -11,6 +11,8 @@ import inspect
 import json
 import os
 from collections.abc import Iterator
+from contextlib import nullcontext
+from functools import partial
 from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
@@ -506,18 +508,14 @@ def misnamed_cas(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     return str(tmp_path / "store.yaml")
 
 
-def test_an_operation_of_no_workload_gets_a_warning(misnamed_cas: str, caplog: pytest.LogCaptureFixture) -> None:
-    parse_campaign({"systems": misnamed_cas, "seeds": [1, 2]}, Path("test.yaml"))
-    assert [message.partition("store.yaml: ")[2] for message in caplog.messages] == snapshot(
-        [
-            "`compare_and_set` is never sent, because no workload has such an operation: rename it if it means `cas`, or remove it"
-        ]
-    )
-
-
-def test_a_search_of_a_description_gets_that_warning_too(misnamed_cas: str, caplog: pytest.LogCaptureFixture) -> None:
-    campaign_entries(Path(misnamed_cas))
-    assert "`compare_and_set` is never sent" in caplog.text
+def test_an_operation_of_no_workload_is_rejected_unless_it_is_a_method(misnamed_cas: str, caplog) -> None:
+    sentence = "`compare_and_set` is never sent, because no workload has such an operation: rename it if it means `cas`"
+    is_method = "client.py" in Path(misnamed_cas).read_text()
+    for load in (partial(parse_campaign, {"systems": misnamed_cas}), campaign_entries):
+        caplog.clear()
+        with nullcontext() if is_method else pytest.raises(BadInput, match=sentence):
+            load(Path(misnamed_cas))
+        assert (sentence in caplog.text) == is_method
 
 
 class OwnWorkload(Register):
@@ -530,7 +528,7 @@ def test_a_custom_workload_may_use_any_operation(misnamed_cas: str, caplog: pyte
 
 
 def not_tested(system: str, *sent: str) -> list[str]:
-    (spec,) = parse_campaign({"systems": system, "workloads": "register"}, Path("test.yaml"))
+    (spec,) = parse_campaign({"systems": system, "workloads": "register"}, Path("test.yaml"), is_generated=True)
     return describe_unsent_operations(spec, make_system(spec.system.name, spec.system.options), sent)
 
 

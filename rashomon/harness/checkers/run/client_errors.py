@@ -8,6 +8,7 @@ client that raises IndexError whenever a key is missing would therefore hide the
 - no read of a key that has not been written yet ever succeeds, because a lost write would look the same.
 - an operation was called and succeeded while no replica was reachable, so the client produced the result itself.
 - instances of the client class share state that stores data from operations, which could stand in for lost data.
+- the client repeats a read that finds nothing, which hides a stale replica.
 
 An exception in the client counts as an unknown outcome, so it does not cast doubt on a violation that other operations
 prove.
@@ -30,8 +31,7 @@ in the statistic `question`. The statistic `habits` lists those that keep a cell
 - Operations succeeded although their replica was unreachable or received too few requests. Another replica must have
   responded, which is normal for clients that follow the leader.
 - Operations ran long past `timeout`, until the harness abandoned them.
-- Operations are also sent to other replicas, reads are retried until they find a value, or a value written through one
-  replica is never visible through another.
+- Operations are also sent to other replicas, or a value written through one replica is never visible through another.
 """
 
 # Related modules:
@@ -92,6 +92,7 @@ class ClientErrors(Checker):
     - The client cannot read a key that has not been written yet.
     - The client returns results while no replica is reachable.
     - Instances of the client class share keys or values of their operations.
+    - The client repeats a read that finds nothing.
     - The client leaves a response unread, or the client check shows that it misunderstands one.
     - The run stalls after the faults are healed, and errors in the client's own code could be the cause.
     - The clients were too overloaded to send some operations.
@@ -184,10 +185,6 @@ class ClientErrors(Checker):
                 f"{contacted['value']}, which hides values that are missing on {contacted['meant_for']}. Unless the client is "
                 "meant to find the leader, send requests only to the `host` that was passed to `connect`"
             ]
-        if repeated := seen.get(REPEATED_READS):
-            notes.append(
-                f"{repeated['value']}: retrying until a value appears hides stale replicas. Send each read only once"
-            )
         if apart := seen.get(FOUND_APART):
             notes.append(
                 f"{apart['value']}: either the system does not replicate values, or the client uses a different key for each "
@@ -213,6 +210,9 @@ class ClientErrors(Checker):
                 f"{shared}, which stores keys or values of their operations. A read that uses this state can hide data loss "
                 "in the system. Create the state in `connect` and store it in `self`"
             )
+            return replace(valid, verdict="unknown", sentence=sentence)
+        if repeated := seen.get(REPEATED_READS, {}).get("value"):
+            sentence = f"{repeated}: retrying until a value appears hides stale replicas. Send each read only once"
             return replace(valid, verdict="unknown", sentence=sentence)
         return valid
 

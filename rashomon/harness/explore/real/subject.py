@@ -191,10 +191,12 @@ class Subject:
 
     def campaign_for_users(self, choice: RunChoice) -> Entry:
         """Return the campaign of a run without the options of faults that have no effect, which `rashomon run` rejects."""
+        if self.why_impossible(choice):
+            return self.campaign(choice)
         case, faults = self.case(choice), []
         for item, stream in zip(choice.faults, case.nemesis.streams, strict=True):
             alone = case.model_copy(update={"nemesis": NemesisSpec(streams=[stream])})
-            ignored = {setting.key for setting in ignored_in_faults(alone, self.system)}
+            ignored = {setting.key for setting in ignored_in_faults(alone, self.system) if not setting.is_tolerated}
             name, options = split_named(item) if "mix" not in item else ("", {})
             kept = {key: value for key, value in options.items() if key not in ignored}
             faults.append({name: kept} if name else item)
