@@ -64,6 +64,7 @@ from rashomon.harness.campaign.defaults import default_workload
 from rashomon.harness.campaign.ignored_settings import SettingEffects
 from rashomon.harness.campaign.locate import (
     BUILTIN_CAMPAIGNS,
+    DESCRIPTION_KEYS,
     locate_systems,
 )
 from rashomon.harness.campaign.misplaced_limits import limit_advice, reject_misplaced_limits
@@ -87,7 +88,6 @@ LATEST = "latest"
 """The name of the symbolic link in the results directory that points to the newest run."""
 SEARCH_STATE = "explore-real.json"
 """The file of a search on real replicas, next to which it saves a campaign for each finding."""
-_SYSTEM_DESCRIPTION_KEYS = ("run", "start", "http", "command", "client", "compose", "addresses")
 _REPLICAS_OF_DESCRIPTION = 3
 
 
@@ -235,7 +235,7 @@ def system_names(path: Path) -> list[str]:
 
 
 def _is_description(data: Mapping[str, Any]) -> bool:
-    return any(key in data for key in _SYSTEM_DESCRIPTION_KEYS) and not {"systems", "cases"} & data.keys()
+    return any(key in data for key in DESCRIPTION_KEYS) and not {"systems", "cases"} & data.keys()
 
 
 def _to_campaign_name(text: str) -> str:
@@ -373,7 +373,7 @@ def _cases_of(document: Document, overrides: Overrides) -> tuple[list[RunSpec], 
         raise document.error("a campaign must be a mapping, such as `systems: [multi-paxos]`")
     file_keys: dict[str, Any] = {key: value for key, value in document.data.items() if key in _File.model_fields}
     top = {key: value for key, value in document.data.items() if key not in file_keys}
-    for key in _SYSTEM_DESCRIPTION_KEYS:
+    for key in DESCRIPTION_KEYS:
         if key in top:
             sentence = f"this file describes a system: list it in a campaign file, as `systems: {path.name}`"
             raise document.error(sentence, (key,))
