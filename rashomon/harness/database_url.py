@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from importlib import import_module
 from pathlib import Path
-from urllib.parse import quote, unquote, urlencode
+from urllib.parse import quote, unquote
 
 from rashomon.harness.errors import BadInput
 
@@ -54,31 +54,7 @@ _PARAMETERS = {
     ),
 }  # fmt: skip
 _SYNONYMS = {"postgresql": {}, "mysql": {"sslmode": "ssl_mode", "socket": "unix_socket", "usessl": "ssl"}}
-_WITHOUT_EFFECT = (
-    "allowmultiqueries", "allownativepasswords", "allowpublickeyretrieval", "applicationname", "autoreconnect",
-    "binaryparameters", "cacheprepstmts", "characterencoding", "charactersetresults", "charset", "collation",
-    "connectioncollation", "connectionlimit", "connectiontimezone", "connecttimeout", "encoding", "interpolateparams", "loc",
-    "logintimeout", "maxallowedpacket", "multiplestatements", "multistatements", "parsetime", "pgbouncer", "pool",
-    "poolmaxconns", "poolminconns", "poolsize", "pooltimeout", "preparedstatements", "preparethreshold",
-    "prepstmtcachesize", "prepstmtcachesqllimit", "readtimeout", "reconnect", "rewritebatchedinserts",
-    "rewritebatchedstatements", "servertimezone", "serverversion", "sockettimeout", "statementcachesize", "stringtype",
-    "tcpkeepalive", "timeout", "timezone", "tinyint1isbit", "usejdbccomplianttimezoneshift", "uselegacydatetimecode",
-    "useserverprepstmts", "useunicode", "writetimeout", "zerodatetimebehavior",
-)  # fmt: skip
-"""The settings of other drivers for their pools, caches, timeouts and data types, without case and underscores."""
-_EQUIVALENTS = {
-    "postgresql": {
-        "schema=public": "", "currentschema=public": "", "search_path=public": "", "targetservertype=any": "",
-        "targetservertype=primary": "target_session_attrs=read-write",
-        "targetservertype=master": "target_session_attrs=read-write",
-    },
-    "mysql": {
-        "tls=true": "ssl_mode=verify_identity", "tls=skip-verify": "ssl_mode=required", "tls=preferred": "",
-        "tls=false": "ssl_mode=disabled", "sslaccept=strict": "ssl_mode=verify_identity", "requiressl=true": "ssl=true",
-        "requiressl=false": "", "verifyservercertificate=true": "ssl_mode=verify_ca", "verifyservercertificate=false": "",
-    },
-}  # fmt: skip
-"""The settings of other drivers that do have an effect, each with the supported parameter that replaces it, if any."""
+_OTHER_DRIVERS = "rashomon.systems.connection_strings"
 _SCHEMA_NAMES = ("schema", "currentschema", "search_path")
 _JDBC_SSL = {
     "postgresql": ("sslmode", {"true": "verify-full", "": "verify-full", "false": "prefer"}),
@@ -89,8 +65,6 @@ _JDBC_SSL = {
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 _URL = re.compile(r"(?:jdbc:|r2dbc:)?([a-z][a-z0-9]*)(?:\+\w+|:[a-z-]+)?://(.*)", re.IGNORECASE | re.DOTALL)
 """A driver may follow the scheme, as in `postgresql+psycopg`, or a mode of failover, as in `jdbc:mariadb:sequential`."""
-_GO_DSN = re.compile(r"(?:mysql://)?(?:([^:]*)(?::(.*))?@)?(?:tcp|unix)\(([^()]*)\)(/[^@]*)")
-_KEYWORDS = re.compile(r"[a-z_]+\s*=")
 _OTHER_SQLITE_FORM = re.compile(r"jdbc:sqlite:|sqlite:.*\.|(?:sqlite:|file:)?:memory:")
 """How other tools name a SQLite database. `sqlite:Class` is not included, because it can name a Python class."""
 _QUOTES = ('""', "''", "“”", "``")
@@ -136,10 +110,8 @@ def is_database_url(name: str) -> bool:
     """Return whether a system's name is meant as a database URL or as a variable that holds a URL, even if it is malformed."""
     if _URL.match(_unwrap(name)) or _VARIABLE.fullmatch(name):
         return True
-    is_malformed_url = re.search(
-        r":/|:.*@|(?i:password|pwd|host|server|dbname|service)\s*=|tcp\(|unix\(", name
-    ) or _OTHER_SQLITE_FORM.match(name)
-    return bool(is_malformed_url) and not name.endswith((".yaml", ".yml"))
+    has_other_form = re.search(r":/|:.*@|(?i:password|pwd|host|server|dbname|service)\s*=|tcp\(|unix\(", name)
+    return bool(has_other_form or _OTHER_SQLITE_FORM.match(name)) and not name.endswith((".yaml", ".yml"))
 
 
 def normalize(name: str, directory: Path) -> str:
@@ -211,7 +183,7 @@ def _unwrap(text: str) -> str:
 
 
 def _parse(text: str, directory: Path) -> DatabaseUrl:
-    text = _url_of_connection_string(_unwrap(text))
+    text = import_module(_OTHER_DRIVERS).as_url(_unwrap(text))
     if not (match := _URL.fullmatch(text)):
         if _OTHER_SQLITE_FORM.match(text):
             raise BadInput(_SQLITE_NEEDS_FILE)
@@ -229,39 +201,6 @@ def _parse(text: str, directory: Path) -> DatabaseUrl:
         raise BadInput("the database URL contains a second URL: give each URL separately, as an item of a list")
     url = _parse_server(_SCHEMES[scheme], rest)
     return _translate_jdbc_ssl(url, scheme) if text.lower().startswith("jdbc:") and scheme in _JDBC_SSL else url
-
-
-def _url_of_connection_string(text: str) -> str:
-    """Return the URL for a DSN of Go's MySQL driver, or for libpq's `NAME=VALUE ...`. Other text is returned unchanged."""
-    if match := _GO_DSN.fullmatch(text):
-        user, password, address, rest = match.groups("")
-        address = quote(address, safe="" if address.startswith("/") else ":[]")
-        return f"mysql://{quote(user, safe='')}:{quote(password, safe='')}@{address}{rest}"
-    if not _KEYWORDS.match(text) or mentions_database_url(text) or re.match(r"\S*;\s*\w+=", text):
-        return text
-    try:
-        psycopg = import_module("psycopg")
-    except ImportError:
-        raise BadInput(
-            f"`NAME=VALUE ...` needs a driver: run `pip install 'psycopg[binary]'`, or write {_FORMS}"
-        ) from None
-    pairs = re.sub(r"'(?:\\.|[^'])*'|(?<!\S)(\w+)=[^\s']+", lambda pair: "" if _is_ignored(pair[1]) else pair[0], text)
-    try:
-        values = psycopg.conninfo.conninfo_to_dict(pairs)
-    except psycopg.Error as error:
-        has_secret = any(name in text.lower() for name in _SECRET_NAMES)
-        problem = "check its names, and put a value with spaces in single quotes" if has_secret else str(error).strip()
-        raise BadInput(f"the connection string is invalid: {problem}; or write {_FORMS}") from None
-    hosts, ports = (values.pop(name, "").split(",") for name in ("host", "port"))
-    if len(ports) not in (1, len(hosts)):
-        raise BadInput("the connection string must have one port, or one for each host")
-    servers = tuple(zip(hosts, ports if len(ports) > 1 else ports * len(hosts), strict=True))
-    url = DatabaseUrl("postgresql", values.pop("dbname", ""), values.pop("user", ""), servers)
-    return f"{url}?{urlencode(values, quote_via=quote)}"
-
-
-def _is_ignored(name: str | None, scheme: str = "postgresql") -> bool:
-    return name is not None and name not in _PARAMETERS[scheme] and name.lower().replace("_", "") in _WITHOUT_EFFECT
 
 
 def _translate_jdbc_ssl(url: DatabaseUrl, driver: str) -> DatabaseUrl:
@@ -334,11 +273,11 @@ def _parse_query(scheme: str, query: str) -> list[tuple[str, str]]:
     items: list[tuple[str, str]] = []
     supported = ("password", *_PARAMETERS[scheme], *(_SCHEMA_NAMES if scheme == "postgresql" else ()))
     for number, item in enumerate(filter(None, query.split("&")), 1):
-        given, has_value, value = _EQUIVALENTS[scheme].get(item.lower(), item).partition("=")
+        if not (item := import_module(_OTHER_DRIVERS).translate_parameter(scheme, item, supported)):
+            continue
+        given, has_value, value = item.partition("=")
         name = given.lower().replace("-", "_")
         name = "password" if name in _PASSWORD_NAMES else _SYNONYMS[scheme].get(name, name)
-        if not (given or has_value) or _is_ignored(name, scheme):
-            continue
         if not (has_value or name == "ssl") or name not in supported:
             if "password" in query.lower() or any(earlier in _SECRET_NAMES for earlier, _ in items):
                 raise BadInput(f"parameter {number} of the database URL is not supported: remove it, or {_ENCODE}")
