@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import PurePath
 
 from rashomon.secrets.names import VARIABLE, is_ordinary_word, is_secret_name
-from rashomon.secrets.text import QUOTED, Place, places_in_text, places_of, value_at
+from rashomon.secrets.text import QUOTED, SecretPlace, places_in_text, places_of, value_at
 
 _TOKEN = re.compile(
     r"""(?P<end>(?<!\S)#.*|[\n;|&()`])|\\\n"""
@@ -67,7 +67,7 @@ _STATEMENTS = [
 _MAX_DEPTH = 3
 
 
-def places_in_script(script: str) -> list[Place]:
+def places_in_script(script: str) -> list[SecretPlace]:
     """Return the places of secrets in a script or a configuration, also in the assignments of the variables there."""
     code = re.sub(r"(?m)^[ \t]*#.*", lambda comment: " " * len(comment[0]), script)
     places = [*places_in_text(code, is_prose=False), *_places_in_commands(code, _MAX_DEPTH)]
@@ -81,7 +81,7 @@ def places_in_script(script: str) -> list[Place]:
         if not (reference := VARIABLE.fullmatch(place.value)):
             continue
         if reference["default"]:
-            places.append(Place(place.start + reference.start("default"), reference["default"], place.name))
+            places.append(SecretPlace(place.start + reference.start("default"), reference["default"], place.name))
         if (variable := reference[1] or reference[2]) not in followed:
             followed.add(variable)
             assignments = re.finditer(rf"(?<![\w$-]){variable}=|\$\{{{variable}:?[-=]", script)
@@ -94,9 +94,9 @@ def _is_setting(match: re.Match[str]) -> bool:
     return not (match[0].startswith(("'", '"')) and re.fullmatch(r"(?i)password|token|secret|auth", match["name"]))
 
 
-def _innermost(places: Sequence[Place]) -> list[Place]:
+def _innermost(places: Sequence[SecretPlace]) -> list[SecretPlace]:
     """Leave out a place such as the whole of `echo "password=VALUE" > secrets`, which contains the exact one."""
-    kept: list[Place] = []
+    kept: list[SecretPlace] = []
     for place in sorted(places, key=lambda place: (place.start, -place.end)):
         if kept and place.end <= kept[-1].end and place.is_literal:
             if place.start == kept[-1].start:
@@ -107,7 +107,7 @@ def _innermost(places: Sequence[Place]) -> list[Place]:
     return kept
 
 
-def _places_in_commands(script: str, depth: int) -> Iterator[Place]:
+def _places_in_commands(script: str, depth: int) -> Iterator[SecretPlace]:
     starts: list[int] = []
     words: list[str] = []
     for token in _TOKEN.finditer(script + "\n"):
@@ -124,13 +124,15 @@ def _places_in_commands(script: str, depth: int) -> Iterator[Place]:
                 quoted = _IN_QUOTES.fullmatch(place.value)
                 group = quoted and quoted.lastindex
                 unquoted = (
-                    Place(place.start + quoted.start(group), quoted[group], place.name) if quoted and group else place
+                    SecretPlace(place.start + quoted.start(group), quoted[group], place.name)
+                    if quoted and group
+                    else place
                 )
                 yield unquoted.moved(starts[index])
             starts, words = [], []
 
 
-def places_in_arguments(words: Sequence[str]) -> Iterator[tuple[int, Place]]:
+def places_in_arguments(words: Sequence[str]) -> Iterator[tuple[int, SecretPlace]]:
     """Yield each option's secret in a program's name and arguments: the index of its word, and its place in that word."""
     first, program, letters = _known_program(words)
     prompts = _PROMPTING_PROGRAM.fullmatch(program) is not None
@@ -142,19 +144,19 @@ def places_in_arguments(words: Sequence[str]) -> Iterator[tuple[int, Place]]:
             is_known = letters is not None and index > first
             if value and (short[1] == letters if is_known else _may_be_password(word, value, words)):
                 yield (
-                    (index, Place(short.start(2), value, "password"))
+                    (index, SecretPlace(short.start(2), value, "password"))
                     if short[2]
-                    else (index + 1, Place(0, value, "password"))
+                    else (index + 1, SecretPlace(0, value, "password"))
                 )
         elif option and is_secret_name(option[1]):
             if option[2]:
-                yield index, Place(option.start(2), option[2], option[1])
+                yield index, SecretPlace(option.start(2), option[2], option[1])
             elif has_operand and option[2] is None and not prompts:
-                yield index + 1, Place(0, following, option[1])
+                yield index + 1, SecretPlace(0, following, option[1])
         elif _USER_OPTION.match(word) and not {"docker", "podman", "chown"}.intersection(words[:index]):
             offset = int(word in ("-u", "--user"))
             if login := _LOGIN.fullmatch(following if offset else word):
-                yield index + offset, Place(login.start(1), login[1], "password")
+                yield index + offset, SecretPlace(login.start(1), login[1], "password")
 
 
 def _names_secret(name: str) -> bool:

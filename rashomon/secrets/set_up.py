@@ -22,7 +22,7 @@ from rashomon.secrets.redact import (
     learn_variable_names,
     redact_known,
 )
-from rashomon.secrets.text import Place, hide_spans, merged, places_in_text
+from rashomon.secrets.text import SecretPlace, hide_spans, merged, places_in_text
 
 CONFIGURATION = re.compile(r"\.(cfg|cnf|conf|config|hcl|ini|json|properties|toml|xml|ya?ml)")
 """Matches the suffix of a configuration file."""
@@ -67,7 +67,7 @@ def learn_script(script: str) -> None:
 def learn_data(data: Any) -> None:
     """From now on, redact the secrets in parsed YAML or JSON, whose strings may be scripts."""
     settings = list(dict.fromkeys(_settings(data, "", set())))
-    _learn((Place(0, value, name) for name, value in settings if is_secret_name(name)), "")
+    _learn((SecretPlace(0, value, name) for name, value in settings if is_secret_name(name)), "")
     learn_secrets(names=[value for name, value in settings if re.search(rf"(^|_){_NAME_KEY}$", name)])
     # One script, because a variable can be set in another string than the one that shows it to be a secret.
     learn_script("\n".join(value for name, value in settings if not is_secret_name(name)))
@@ -132,7 +132,9 @@ def key_with_secret(data: Any, path: tuple[str | int, ...] = ()) -> tuple[str | 
     if "systems" in path[-1:] or path[-2:-1] == ("systems",):  # the URL of a database is stored without its password
         return None
     name = str(path[-1])
-    places = places_in_script(str(data)) or ([Place(0, str(data), "password")] if holds_secret(name, data) else [])
+    places = places_in_script(str(data)) or (
+        [SecretPlace(0, str(data), "password")] if holds_secret(name, data) else []
+    )
     secrets = (place.value for place in places if place.is_literal and not is_any_key_name(name.upper()))
     return path if any(map(known_secrets().is_distinctive, secrets)) else None
 
@@ -147,7 +149,7 @@ def names_variables(key: str) -> bool:
     return key.endswith(("_variable", "_variables"))
 
 
-def _learn(places: Iterable[Place], text: str) -> None:
+def _learn(places: Iterable[SecretPlace], text: str) -> None:
     values: set[str] = set()
     for place in places:
         value = re.sub(r"^(Bearer|Basic) ", "", place.value).strip()
@@ -211,7 +213,7 @@ def _learn_file(path: Path, content: str) -> None:
         _learn((place for place in places_in_text(content) if _is_constant(place, content)), content)
 
 
-def _accounts(file_name: str, content: str) -> Iterator[Place]:
+def _accounts(file_name: str, content: str) -> Iterator[SecretPlace]:
     """Yield the passwords in a file that holds nothing else, and those in a section such as `[admins]`."""
     is_key_file = _KEY_FILE.search(file_name) and "=" not in content.rstrip("=\n")
     section = ""
@@ -219,12 +221,12 @@ def _accounts(file_name: str, content: str) -> Iterator[Place]:
         if heading := re.fullmatch(r"\[(.*)\]", line):
             section = heading[1]
         elif _ACCOUNTS.fullmatch(section) and (account := re.fullmatch(r"[\w.@-]+ *= *(\S+)", line)):
-            yield Place(0, account[1].strip("\"'"), "password")
+            yield SecretPlace(0, account[1].strip("\"'"), "password")
         elif is_key_file and (account := re.fullmatch(r'([^\s#]+)|"\S+" +"(.+)"', line)):
-            yield Place(0, account[1] or account[2], "password")
+            yield SecretPlace(0, account[1] or account[2], "password")
 
 
-def _is_constant(place: Place, source: str) -> bool:
+def _is_constant(place: SecretPlace, source: str) -> bool:
     """Return whether a place in a program holds a secret, unlike `token = read()` and `LEADER_KEY = "current"`."""
     is_string = source[place.start - 1] in "\"'" or source[place.end : place.end + 1] == "@" or "\n" in place.value
     return is_string and not (is_any_key_name(place.name) and not re.search(r"\d", place.value))

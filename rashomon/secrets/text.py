@@ -36,7 +36,7 @@ _NAME_BY_PATTERN = {
 }  # fmt: skip
 
 
-class Place(NamedTuple):
+class SecretPlace(NamedTuple):
     """A part of a text where a secret belongs. It may hold a variable or a placeholder instead."""
 
     start: int
@@ -52,11 +52,11 @@ class Place(NamedTuple):
     def is_literal(self) -> bool:
         return can_be_secret(self.value, self.name)
 
-    def moved(self, offset: int) -> Place:
+    def moved(self, offset: int) -> SecretPlace:
         return self._replace(start=self.start + offset)
 
 
-def places_in_text(text: str, *, is_prose: bool = True) -> Iterator[Place]:
+def places_in_text(text: str, *, is_prose: bool = True) -> Iterator[SecretPlace]:
     """Yield the places of secrets. In prose, a plain word after a colon is none, as in `invalid token: expired`."""
     if not _MAY_HAVE_PLACE.search(text.lower()):
         return
@@ -69,14 +69,14 @@ def places_in_text(text: str, *, is_prose: bool = True) -> Iterator[Place]:
         yield from places_of(pattern, text, name)
 
 
-def places_of(pattern: re.Pattern[str], text: str, name: str) -> Iterator[Place]:
+def places_of(pattern: re.Pattern[str], text: str, name: str) -> Iterator[SecretPlace]:
     """Yield the last group of each match."""
     for match in pattern.finditer(text):
         group = match.lastindex or 0
-        yield Place(match.start(group), match[group], name)
+        yield SecretPlace(match.start(group), match[group], name)
 
 
-def value_at(text: str, position: int, name: str) -> Place | None:
+def value_at(text: str, position: int, name: str) -> SecretPlace | None:
     """Return the value that begins at a position, without its quotes and without the punctuation of the text around it."""
     if not (match := _VALUE.match(text, position)):
         return None
@@ -91,10 +91,10 @@ def value_at(text: str, position: int, name: str) -> Place | None:
             return None
         else:
             value = _END_OF_VALUE.split(value)[0]
-    return Place(start, value, name)
+    return SecretPlace(start, value, name)
 
 
-def _is_sentence(text: str, name: re.Match[str], place: Place) -> bool:
+def _is_sentence(text: str, name: re.Match[str], place: SecretPlace) -> bool:
     is_word = place.start == name.end() and place.value.rstrip(".:").isalpha()
     is_last = text[place.end : place.end + 1] in ("", "\r", "\n", ",", "}")
     return is_word and name["sign"].startswith(": ") and not (is_last and is_password_name(name["name"]))

@@ -150,7 +150,8 @@ def _options_model(description: Description, document: Document) -> type[SystemO
 @lru_cache(maxsize=64)
 def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     document = _read_document(path)
-    if path.parent != BUILTIN_SYSTEMS_DIRECTORY.resolve():
+    is_builtin = path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
+    if not is_builtin:
         learn_description(document.data, path.parent)
     reject_common_errors(document)
     try:
@@ -195,7 +196,6 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["search_options"] = description.search_options
     members["consistency"] = description.consistency
     members["workload_defaults"] = queue_options(description, methods, document)
-    is_builtin = path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
     members["may_promise_less"] = not is_builtin and "consistency" not in description.model_fields_set
     members["record_name"] = description.record_name
     members["is_embedded"] = description.is_embedded

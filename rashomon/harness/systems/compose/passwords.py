@@ -9,7 +9,7 @@ from rashomon.secrets.command_lines import places_in_arguments, places_in_script
 from rashomon.secrets.names import is_secret_name
 from rashomon.secrets.redact import also_redact
 from rashomon.secrets.set_up import learn_data
-from rashomon.secrets.text import Place
+from rashomon.secrets.text import SecretPlace
 
 
 def learn_passwords(project: Project) -> None:
@@ -23,7 +23,7 @@ def password_by_variable(project: Project) -> dict[str, str]:
     """Return the variables in which a client class gets the passwords, such as `RASHOMON_DB_POSTGRES_PASSWORD`."""
     passwords: dict[str, str] = {}
     for service in project.services.values():
-        places = [Place(0, value, name) for name, value in service.environment.items() if is_secret_name(name)]
+        places = [SecretPlace(0, value, name) for name, value in service.environment.items() if is_secret_name(name)]
         places += (place for _, place in places_in_arguments(service.command))
         for script in (*service.environment.values(), *service.command, service.configuration):
             places += places_in_script(script)
