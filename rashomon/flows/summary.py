@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 
 from rashomon.flows.checkers.details import RaceDetails, details_of
+from rashomon.flows.flow_statements import with_whole_statements
 from rashomon.flows.lanes import TrialLanes, lay_out_trial
-from rashomon.harness.history.flow_statements import with_whole_statements
 from rashomon.harness.history.flow_trials import FLOWS, FlowTrial, RecordedFlow, Schedule, find_flows
 from rashomon.harness.report.operations import describe_schedule, describe_statuses
 from rashomon.harness.report.page import ReportSection

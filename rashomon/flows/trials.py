@@ -20,13 +20,13 @@ from rashomon.flows.checkers.causes import are_related
 from rashomon.flows.checkers.jobs import job_states
 from rashomon.flows.checkers.serial import Deviation, SerialModel
 from rashomon.flows.faults import RequestInterrupter
+from rashomon.flows.flow_statements import StatementAbbreviator
 from rashomon.flows.holds import hold_request
 from rashomon.flows.quiet_period import QuietPeriod
 from rashomon.flows.steps import StepFailed, StepSender, TrialSteps, WrittenSteps
 from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.engine.traffic import RequestTraffic
-from rashomon.harness.history.flow_statements import StatementAbbreviator
 from rashomon.harness.history.flow_trials import (
     TRIAL,
     ActionResponse,

@@ -80,7 +80,7 @@ def ignored_in_sections(case: RunSpec, stated: RunSpec, *workload_place: str | i
     got its defaults.
     """
     clients, checks, checkers = stated.clients, stated.checks, checker_names(case)
-    reasons = {}
+    reasons: dict[str, str] = {}
     if not case.clients.rate_per_second:
         reasons |= dict.fromkeys(("bursts_at", "spread"), "without `rate_per_second`: add that")
     if clients.attempts == 1:

@@ -143,7 +143,7 @@ class TrialMessage(Struct, frozen=True, omit_defaults=True):
     writes: bool
     is_held: bool = False
     statement: str = ""
-    """The whole statement, with placeholders instead of its values. `flow_statements.py` abbreviates repetitions."""
+    """The whole statement, with placeholders instead of its values. `flows/flow_statements.py` abbreviates repetitions."""
     is_one_way: bool = False
     """Whether the message gets no response, like a publish without confirms."""
 

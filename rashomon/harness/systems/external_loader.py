@@ -11,10 +11,9 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator, ValidationError, create_model
 
-from rashomon.harness.database_url import is_database_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.in_runner import is_in_runner
-from rashomon.harness.sources import is_description_path
+from rashomon.harness.sources import source_of
 from rashomon.harness.systems.class_client import ClassClient
 from rashomon.harness.systems.client_class import ClientClass, read_class
 from rashomon.harness.systems.client_interface import ClientInterface
@@ -64,7 +63,7 @@ def reject_ignored_keys(name: str) -> None:
 
     Loading does not check this, so that the stored runs of such a description can still be opened and replayed.
     """
-    if is_description_path(name) and not is_database_url(name):
+    if source_of(name).copied_file:
         system = load_external_system(name)
         if key := next(ignored_keys(system.description), None):
             raise BadDescription(str(_read_document(system.path).error(str(key), key.place)))

@@ -4,25 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import PurePath
-from typing import Any
 
 from rashomon.harness.explore.real.failed_restart import why_no_restart
 from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.report.consistency import ConsistencyTable, TableBuilder
 from rashomon.harness.report.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, kind_of_fault, planned_kinds
 
-_DEFAULT_STOPS: list[tuple[str, dict[str, Any]]] = [("kill", {}), ("kill", {"power": True}), ("restart", {})]
-
 
 def failing_kinds(subject: Subject) -> dict[str, str]:
     """Return the kinds of fault that the campaign allows and `failed_restart` prevents, each with the reason."""
-    faults = _DEFAULT_STOPS
     if "faults" in subject.entry:
         names = (choice.fault for case in subject.cases for stream in case.nemesis.streams for choice in stream.choices)
         faults = [(name, options) for name in dict.fromkeys(names) for options in subject.declared_options(name)]
+    else:
+        faults = [fault for pattern in PATTERNS.values() for fault in pattern.faults.items()]
     return {
         kind_of_fault(name, bool(options.get("power"))): f"{reason}."
         for name, options in faults
