@@ -247,8 +247,8 @@ class Causal(Checker):
     """Checks a history of register operations for causal consistency: no client may see an effect without its cause.
 
     A read must not return a value if a write that overwrote the value causally precedes the read. Clients may disagree
-    on the order of concurrent writes. Without a violation, the verdict is `unknown` if a key gets the same value twice,
-    gets null, or has operations other than reads, writes and compare-and-sets.
+    on the order of concurrent writes. A key is skipped if the same value is written to it twice, if null is written to
+    it, or if it has operations other than reads, writes and compare-and-sets.
     """
 
     name = "causal"
@@ -292,9 +292,7 @@ class Causal(Checker):
         sentence = (
             f"{self._broken} of {statistics['reads']} reads by {statistics['sessions']} processes are inconsistent"
         )
-        if verdict == "valid" and graph.skipped:
-            verdict, sentence = "unknown", "this can be checked only if each value is written once"
-        elif verdict == "valid":
+        if verdict == "valid":
             sentence = f"{self.valid_sentence}: {statistics['reads']} reads by {statistics['sessions']} processes"
         return CheckResult(self.name, verdict, sentence, self._findings, {**statistics, "broken": self._broken})
 

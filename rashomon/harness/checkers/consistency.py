@@ -113,4 +113,7 @@ class Consistency(OperationsChecker):
 def _check_causal(record: PairedOperations, model: Model, limits: Limits, final_from: float) -> CheckResult:
     if not traits_by_name(model.name).supports_causal_check or model.initial() is not None:
         return CheckResult(Causal.name, "unknown", "this can be checked only for registers whose initial value is null")
-    return Causal().check_record(record, limits, final_from)
+    result = Causal().check_record(record, limits, final_from)
+    if result.verdict == "valid" and result.statistics["skipped"]:
+        return replace(result, verdict="unknown", sentence="this can be checked only if each value is written once")
+    return result

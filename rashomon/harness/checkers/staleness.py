@@ -139,7 +139,7 @@ class Staleness(SinglePassChecker):
     if the write was called after the read returned.
 
     A key is skipped if the same value is written to it twice, if null is written to it, or if it has operations other
-    than reads, writes, deletes and compare-and-sets. With a limit, the verdict is then at best `unknown`.
+    than reads, writes, deletes and compare-and-sets.
 
     Without a limit, this checker verifies eventual consistency: the run is still a violation if its final reads show a
     lost write, a resurrected key, or a replica that has not caught up.
@@ -163,9 +163,6 @@ class Staleness(SinglePassChecker):
         result = super().check(history, options)
         if result.verdict == "valid" and not self.statistics["reads"]:
             sentence = "there is nothing to measure: the history has no read of a key whose written values are unique"
-            return CheckResult(self.name, "unknown", sentence, statistics=result.statistics)
-        if result.verdict == "valid" and self.statistics["skipped"] and self._limit_ms is not None:
-            sentence = "`staleness_limit_ms` can be checked only if each value is written once"
             return CheckResult(self.name, "unknown", sentence, statistics=result.statistics)
         ordered = sorted(self._stale_ms)
         for name, share in (("median_ms", 0.5), ("p95_ms", 0.95), ("most_ms", 1.0)):

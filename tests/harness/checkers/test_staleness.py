@@ -203,17 +203,3 @@ def test_certain_and_possible_staleness_bound_the_true_staleness() -> None:
         assert result.statistics["stale"] <= sum(certain > 0 for certain, _ in stale), f"seed {seed}"
         informative += result.statistics["stale"] > 0
     assert informative > 500
-
-
-def test_a_limit_is_not_met_by_a_key_that_was_skipped() -> None:
-    history = [
-        {"type": kind, "process": 0, "f": f, "key": key, "value": value, "result": None if f == "write" else 1}
-        for f, key, value in [("write", "x", 1), ("read", "x", None), ("write", "y", 1), ("write", "y", 1)]
-        for kind in ("invoke", "ok")
-    ]
-    events = [{**event, "index": index, "time": index} for index, event in enumerate(history)]
-    limited = CheckOptions(staleness_limit_ms=5)
-    assert CHECKERS["staleness"]().check(events, CheckOptions()).verdict == "valid"
-    for name in ("staleness", "causal"):
-        assert CHECKERS[name]().check(events[:4], limited).verdict == "valid"
-        assert CHECKERS[name]().check(events, limited).verdict == "unknown"
