@@ -98,5 +98,5 @@ def describe(report: RestartReport, lines_file: Path) -> Iterator[str]:
     yield from (f"  {line}" for line in (report.fix.lines if report.fix else _ANY_FIX))
     yield (
         "Add that, remove the new files, and repeat this command. Until then, this failure makes a run `unknown`, and a search "
-        "leaves out the faults that cause it."
+        "leaves out the faults that cause it, and ends as `unknown`."
     )
