@@ -26,7 +26,8 @@ _LETTERS_BY_PROGRAM = {
     re.compile(r"(redis|valkey|keydb)-(cli|benchmark)"): "a",
     re.compile(r"sqlcmd|mosquitto_\w+"): "P",
     re.compile(r"ldap\w+"): "w",
-    re.compile(r"mkdir|mktemp|cp|rsync|install|tee|ls|grep|set|read|test|\[+|curl|cargo|mvn|gradle|compose|docker-compose"): "",
+    re.compile(r"mkdir|mktemp|cp|rsync|install|tee|ls|grep|wait|set|read|test|\[+"): "",
+    re.compile(r"curl|cargo|mvn|gradle|compose|docker-compose"): "",
 }  # fmt: skip
 """The options of one letter that take a password. Other programs use the same letters for ports, paths and switches."""
 _PROMPTING_PROGRAM = re.compile(r"mysql\w*|mariadb.*|psql|pg_\w+|create(db|user)")
@@ -38,7 +39,7 @@ _OTHER_VALUE = re.compile(
 )
 """Matches a port, an option, a placeholder, a path, an address, a setting, a duration or the name of a replica."""
 _LIKE_A_PASSWORD = re.compile(r"(?=.*[A-Za-z])(?:.*[!@#%^&*?+]|.*\d[A-Za-z]|.*\d\d|(?=.*[A-Z]).*\d).*|\d{6,}")
-_LONG_OPTION = re.compile(r"-(?:p[aeiouylr][a-z-]*|[aw][a-z-]+|[A-Za-z][A-Za-z-]+=.*)")
+_LONG_OPTION = re.compile(r"-(?:p[aeiouylr][a-z-]*|[aw][a-z-]+(?::.*)?|[A-Za-z][A-Za-z-]+=.*)")
 """Matches what may be an option with one dash, such as `-peers` or `-port=8001`, as Go programs have."""
 _MIN_UNUSUAL_LENGTH = 7
 
@@ -48,17 +49,21 @@ _SETTING = re.compile(
     rf"""(?:^[ \t]*|["']|\\n|(?i:\bset) )(?P<name>[A-Za-z][\w.-]*)[ \t]+(?={_ARGUMENT}{_END})""", re.M
 )
 """Matches the name in a line of a configuration, such as `requirepass VALUE`."""
+_ECHO = rf"\b(?:echo|printf)(?: -n| '%s(?:\\n)?')? +{_ARGUMENT}"
+_FILE_OPTION = re.compile(r"(?:pw|password-?)file[= ]([\w./$-]+)")
 _STATEMENTS = [
     re.compile(pattern, re.MULTILINE)
     for pattern in (
         rf"(?i:\bauth-pass|\b(?:add_user|change_password))[ \t]+\S+[ \t]+{_ARGUMENT}",
         rf"""(?:(?<![\w-])AUTH|-cli .{{1,200}} auth)[ \t]+(?:[^\s"']+[ \t]+)??{_ARGUMENT}{_END}""",
         rf"\b(?:vault|bao) (?:login|operator unseal|token create.{{0,200}} -id)[ =]{_ARGUMENT}",
+        rf"(?:\b(?:mysql|mariadb-)admin .{{0,200}} password|\bWITH PASSWORD(?! NULL)|password-stdin *<<<) +{_ARGUMENT}",
+        r"""\b(?:requirepass|masterauth) ([^\s/"'.]+)/""",  # within a command of sed
+        r""""\w+" "([^"]+)"' *>+ *\S{0,200}userlist""",
         rf"\buser add [\w.-]+:{_ARGUMENT}",
         r"""(?i:\b(?:set)?user) \S+ (?:\S+ ){0,4}?on (?:\S+ ){0,8}?["'\\]?>([^\s"'>]+)""",
         rf"(?i:\b(?:auth|login|changeUserPassword))\([^(),]{{0,200}}, *{QUOTED}\)",
-        rf"\b(?:echo|printf)(?: -n| '%s(?:\\n)?')? +{_ARGUMENT}"
-        r"(?= *(?:>>? *\S{0,200}|\|.{0,200})(?i:passw|pass\b|pw|secret|token|keyfile|cookie))",
+        _ECHO + r"(?= *(?:>>? *\S{0,200}|\|.{0,200})(?i:passw|pass\b|pw|secret|token|keyfile|cookie))",
         rf"(?:pw|password-?)file[= ]<\((?:echo|printf) +{_ARGUMENT}",
         r"""(?<![^\s"'])[\w.*-]+:(?:\d+|\*):[\w*-]+:[\w*-]+:([^\s"']+)""",  # a line of .pgpass
         r"""(?:[?&]key=|(?<!\S)--key[ =])["']?([\w+=-]{8,})(?![^\s&"'])""",
@@ -76,6 +81,9 @@ def places_in_script(script: str) -> list[SecretPlace]:
     for setting in _SETTING.finditer(code):
         if is_secret_name(setting["name"]) and _is_setting(setting):
             places += filter(None, [value_at(code, setting.end(), setting["name"])])
+    for file in set(_FILE_OPTION.findall(code)):
+        places += places_of(re.compile(rf"{_ECHO}(?= *> *{re.escape(file)}\b)"), code, "password")
+    places = [place._replace(value=place.value.removesuffix("\\n")) for place in places]
     followed: set[str] = set()
     for place in places:  # the list grows
         if not (reference := VARIABLE.fullmatch(place.value)):
@@ -185,4 +193,4 @@ def _may_be_password(word: str, value: str, words: Sequence[str]) -> bool:
         return (has_user or is_like_gnu) and len(value) >= _MIN_UNUSUAL_LENGTH and "=" not in word
     if _LIKE_A_PASSWORD.fullmatch(value) or is_secret_name(value):
         return True
-    return not is_ordinary_word(value) and (has_user or len(value) >= _MIN_UNUSUAL_LENGTH)
+    return not is_ordinary_word(value) and (has_user or (len(value) >= _MIN_UNUSUAL_LENGTH and word[1] != "w"))

@@ -12,6 +12,9 @@ HIDDEN = "***"
 QUOTED = r"""(?:\\?'((?:[^'\n]|'')*?)\\?'(?!')|\\"([^"\n]*?)\\"|"((?:\\.|[^"\\\n])*)")"""
 """Matches a string, also within another string. The last group that has matched is its content."""
 
+_SQL_STRING = rf"""(?:(?:'\\''|'"'"'|'"'|\\?\$\\?\$)([^'"\\$\n]+)|{QUOTED})"""
+"""Also matches a string in dollar signs, and one whose quotes are written within the single quotes of a shell."""
+_SQL_PASSWORD = r"(?:\bPASSWORD|(?i:\b(?:role|user) \S+ (?:\w+ ){0,10}?password))"
 _MAY_HAVE_PLACE = re.compile(rf"{NAME_PART}|@|identified|bearer|begin|hook")
 _NAME = re.compile(
     r"""(?<![\w.])(?P<name>[A-Za-z_][\w.-]{0,80}+)(?P<quote>\\?["'])?(?P<sign>[ \t]*(?:=>|=(?!=)|:(?![-?=:/]))[ \t]*)"""
@@ -27,8 +30,8 @@ _NAME_BY_PATTERN = {
     re.compile(r"""(?<![\w:/.@$-])(?!mailto:)[A-Za-z][\w.-]*+:(?!\d{1,5}@)([^\s:/,"']+)@(?!sha256:|\d+\b(?!\.))[\w\[]"""): (
         "password"
     ),
-    re.compile(rf"(?i)\bidentified(?: (?:with|via) \S+)? (?:by|using)(?: password)?[ (]+{QUOTED}"): "password",
-    re.compile(rf"(?:\bPASSWORD|(?i:\b(?:role|user) \S+ (?:\w+ ){{0,10}}?password))(?: FOR \S+ =)?[ (]+E?{QUOTED}"): "password",
+    re.compile(rf"(?i)\bidentified(?: (?:with|via) \S+)? (?:by|using)(?: password)?[ (]+{_SQL_STRING}"): "password",
+    re.compile(rf"{_SQL_PASSWORD}(?: FOR \S+ =)?[ (]+E?{_SQL_STRING}"): "password",
     re.compile(r"(?i)<[\w-]{0,80}(?:password|passwd|secret|token)>([^<]+)</"): "password",
     re.compile(r"""https://(?:hooks\.[\w.-]+|[\w./-]{0,200}webhook[\w.-]{0,200})/([^\s"']+)"""): "token",
     re.compile(r"\bBearer +(?![a-z]{1,8}\b(?![-.]\w))([\w.~+/=-]+)"): "token",
@@ -90,7 +93,7 @@ def value_at(text: str, position: int, name: str) -> SecretPlace | None:
         elif value.startswith(("[", "{")):
             return None
         else:
-            value = _END_OF_VALUE.split(value)[0]
+            value = _END_OF_VALUE.split(re.split(r"&&|\|\||;", value)[0] if name.isupper() else value)[0]
     return SecretPlace(start, value, name)
 
 

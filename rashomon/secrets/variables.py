@@ -10,7 +10,6 @@ from typing import NamedTuple
 from rashomon.secrets.known import KnownSecrets
 from rashomon.secrets.text import merged
 
-_SPECIAL = re.compile(r"""[\\$`"']""")
 _SYNTAX = re.compile(
     r"""\\.|(?P<single>\$'(?:\\.|[^'\\])*'|'[^']*')|(?<![^\s;])#[^\n]*|<<<|"|\$?\(|\)|\n"""
     r"""|<<-?[ \t]*(?P<delimiter>[^\s;&|<>()]+)""",
@@ -27,13 +26,13 @@ class UnclearSecret(Exception):
         self.secret = secret
 
 
-class _Literal(NamedTuple):
-    """A part of a command in which the shell expands nothing: a string in single quotes, or a here-document."""
+class _Quoted(NamedTuple):
+    """A part of a command that is within quotes, or a here-document."""
 
     start: int
     end: int
-    delimiter: re.Match[str] | None = None
-    """The redirection whose quoted delimiter makes a here-document literal."""
+    expands: bool = False
+    redirection: re.Match[str] | None = None
 
 
 class PasswordVariables:
@@ -47,36 +46,45 @@ class PasswordVariables:
 
     def substitute(self, command: str) -> str:
         """Return a command with variables in place of its secrets. Raises `UnclearSecret`."""
-        literals = list(_literals(command))
+        parts = list(_quoted_parts(command))
         replacement_by_span: dict[tuple[int, int], str] = {}
         for start, end in merged(self._secrets.spans(command)):
             secret = command[start:end]
-            literal = next((part for part in literals if part.start <= start and end <= part.end), None)
-            if command.endswith("$'", 0, literal.start) if literal else _SPECIAL.search(secret):
+            part = next((part for part in parts if part.start <= start and end <= part.end), None)
+            if not _is_plain(secret, part, command):
                 raise UnclearSecret(secret)
             if secret not in self.by_secret:
                 self.by_secret[secret] = next(self._free_names)
             reference = f"${{{self.by_secret[secret]}}}"
-            if literal is None:
+            if part is None or part.expands:
                 replacement_by_span[start, end] = reference
-            elif literal.delimiter:
-                replacement_by_span |= _as_expanding(command, literal, literal.delimiter)
+            elif part.redirection:
+                replacement_by_span |= _as_expanding(command, part, part.redirection)
                 replacement_by_span[start, end] = reference
             else:  # leave the single quotes, without an empty string at either end
-                start, before = (start - 1, "") if start == literal.start else (start, "'")
-                end, after = (end + 1, "") if end == literal.end else (end, "'")
+                start, before = (start - 1, "") if start == part.start else (start, "'")
+                end, after = (end + 1, "") if end == part.end else (end, "'")
                 replacement_by_span[start, end] = f'{before}"{reference}"{after}'
         return _replaced(command, replacement_by_span)
 
 
-def _literals(command: str) -> Iterator[_Literal]:
+def _is_plain(secret: str, part: _Quoted | None, command: str) -> bool:
+    """Return whether the shell leaves a secret as it was typed."""
+    if part is None:
+        return not re.search(r"""[\\$`"';&|<>()\s]""", secret)
+    return not (re.search(r"[\\$`]", secret) if part.expands else command.endswith("$'", 0, part.start))
+
+
+def _quoted_parts(command: str) -> Iterator[_Quoted]:
     nesting: list[str] = []
     redirections: list[re.Match[str]] = []
     position = 0
     while token := (_SYNTAX_IN_DOUBLE_QUOTES if nesting[-1:] == ['"'] else _SYNTAX).search(command, position):
+        if nesting[-1:] == ['"']:
+            yield _Quoted(position, token.start(), expands=True)
         position = token.end()
         if token.lastgroup == "single":
-            yield _Literal(command.index("'", token.start()) + 1, position - 1)
+            yield _Quoted(command.index("'", token.start()) + 1, position - 1)
         elif token.lastgroup == "delimiter":
             redirections.append(token)
         elif token[0] in ('"', ")") and nesting[-1:] == [token[0]]:
@@ -87,12 +95,11 @@ def _literals(command: str) -> Iterator[_Literal]:
             redirection = redirections.pop(0)
             word = _without_quotes(redirection["delimiter"])
             if last_line := re.compile(rf"^\t*{re.escape(word)}$\n?", re.MULTILINE).search(command, position):
-                if word != redirection["delimiter"]:
-                    yield _Literal(position, last_line.start(), redirection)
+                yield _Quoted(position, last_line.start(), word == redirection["delimiter"], redirection)
                 position = last_line.end()
 
 
-def _as_expanding(command: str, document: _Literal, redirection: re.Match[str]) -> dict[tuple[int, int], str]:
+def _as_expanding(command: str, document: _Quoted, redirection: re.Match[str]) -> dict[tuple[int, int], str]:
     """Return the replacements after which a here-document expands variables, but still has the same content."""
     special = re.compile(r"[\\$`]").finditer(command, document.start, document.end)
     escapes = {character.span(): f"\\{character[0]}" for character in special}

@@ -70,6 +70,12 @@ SCRIPTS = [
     "initdb --auth scram-sha-256 --pwfile=<(echo {})",
     "mariadbd --wsrep-sst-auth=ann:{}",
     'mongosh --eval \'db.createUser({{user: "ann", pwd: "{}"}})\'',
+    "mysqladmin -u root password {}",
+    "mysql -e 'CREATE USER ann IDENTIFIED BY '\\''{}'\\'",
+    "psql -c 'ALTER ROLE ann PASSWORD $${}$$'",
+    "PGPASSWORD={};psql",
+    "sed -i 's/^# requirepass .*/requirepass {}/' a.conf",
+    "printf '{}\\n' > word; initdb --pwfile=word",
     "java -Ddb.password={} -jar store.jar",
     "server \\\n  --password \\\n  {}",
 ]
@@ -91,6 +97,7 @@ ORDINARY_SCRIPTS = [
     "initdb --auth trust --auth-host=scram-sha-256 -U postgres --pwfile=pw.txt data",
     "psql -U ann --password shop -c 'SET password_encryption = md5'",
     "mysql -u root -p inventory",
+    "java -agentlib:jdwp -jar store.jar -w workers",
     "mysqld --default-authentication-plugin=mysql_native_password --ssl-key=certs/server.key",
     "etcd --initial-cluster-token etcd-cluster-1 --auth-token simple --peer-key-file peer.key",
     "redis-cli --no-auth-warning -p $((7000 + i)) cluster nodes",
@@ -155,7 +162,9 @@ def test_bash_gets_the_same_words_from_the_variable(script):
     assert output(replaced, WORD="tiger!4*") == output(script.replace("SECRET", "tiger!4*"))
 
 
-@pytest.mark.parametrize("script", ['server --password "tiger\\$4"', "server --password tiger$4x"])
+@pytest.mark.parametrize(
+    "script", ['server --password "tiger\\$4"', "server --password tiger$4x", "password=tiger;server"]
+)
 def test_a_password_that_the_shell_changes_is_not_guessed(script):
     learn_script(script)
     with pytest.raises(UnclearSecret):
