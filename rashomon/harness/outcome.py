@@ -21,7 +21,7 @@ from typing import Final, Literal, NamedTuple
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import CheckResult, Verdict, worst
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND, WAITED_FOR_DATA, Conditions
-from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
+from rashomon.harness.checkers.run.fault_evidence import UNTRACKED_FILES, FaultsChecker
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import EXIT_RUN_FAILED, most_severe_exit_code
@@ -30,7 +30,17 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted, join_names
 
 SetAside = Literal[
-    "operations", "faults", "limits", "failed", "earlier", "not reproduced", "time", "load", "postponed", "missing"
+    "operations",
+    "faults",
+    "limits",
+    "failed",
+    "earlier",
+    "not reproduced",
+    "time",
+    "load",
+    "postponed",
+    "missing",
+    "untracked",
 ]
 SET_ASIDE: Final[dict[SetAside, str]] = {
     "operations": "too few operations succeeded",
@@ -43,6 +53,7 @@ SET_ASIDE: Final[dict[SetAside, str]] = {
     "load": "the result could be due to the load, so the run was repeated alone or with fewer clients",
     "postponed": "the result could be due to the load, and the budget left no time for a repeat",
     "missing": "data was missing again, and the run did not wait for it",
+    "untracked": "a power loss could not roll back the data",
 }
 """The only reasons for which a run without a verdict may be disregarded. Some randomized runs are bound to have them."""
 _SET_ASIDE_BY_CHECK: Final[dict[tuple[str, str | None], SetAside]] = {
@@ -57,6 +68,8 @@ def check_set_aside(check: CheckResult) -> SetAside | None:
     """Return the reason for which an `unknown` result of a checker may be set aside, or None."""
     if check.verdict != "unknown":
         return None
+    if UNTRACKED_FILES in check.statistics:
+        return "untracked"
     return "missing" if check.unmet == WAITED_FOR_DATA else _SET_ASIDE_BY_CHECK.get((check.checker, check.unmet))
 
 

@@ -142,6 +142,13 @@ def test_a_pattern_that_could_not_show_a_stale_read_is_repeated_once(tmp_path, m
     assert len({case.seed for trial, case in done if trial.words == pattern}) == (2 if misses else 1)
 
 
+@pytest.mark.parametrize(("reason", "runs"), [("faults", 2), ("untracked", 1)])
+def test_a_pattern_is_not_repeated_because_of_an_untracked_file(tmp_path, reason, runs):
+    pattern, doubt = "the leader is paused", replace(VALID, verdict="unknown", set_aside=reason)
+    done = play(search_of(describe(tmp_path)), lambda case: doubt if case.nemesis.name == pattern else VALID, 8)
+    assert sum(trial.words == pattern for trial, _ in done) == runs
+
+
 def test_no_pattern_is_repeated_for_a_stale_read_that_is_known(tmp_path):
     outcomes = iter([replace(LOST, anomalies=["stale read"])])
     done = play(search_of(describe(tmp_path)), lambda case: next(outcomes, replace(VALID, missed_chance="missed")), 4)

@@ -10,7 +10,8 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
-from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED
+from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND
+from rashomon.harness.checkers.run.fault_evidence import UNTRACKED_FILES
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.explore.real.outcomes import (
     after_announcement,
@@ -95,6 +96,11 @@ def test_a_doubt_is_kept_with_the_reason_for_setting_the_run_aside(outcome_after
     doubt = CheckResult("conditions", "unknown", "", statistics={OVERLOAD: True}, unmet=OPERATIONS_WORKED)
     outcome = outcome_after(verdict="unknown", checks=[doubt])
     assert (outcome.has_doubts, outcome.is_overloaded, outcome.set_aside) == (True, True, "operations")
+
+
+def test_a_power_loss_that_missed_the_data_has_its_own_reason(outcome_after):
+    doubt = CheckResult("faults", "unknown", "", statistics={UNTRACKED_FILES: ["n1/table"]}, unmet=TEST_SOUND)
+    assert outcome_after(verdict="unknown", checks=[doubt]).set_aside == "untracked"
 
 
 def test_only_a_valid_run_can_have_missed_its_chance(outcome_after):

@@ -223,7 +223,8 @@ class PatternSearch:
             if trial.number >= state.draws_by_subject.get(trial.subject, math.inf):
                 state.draws_by_subject[trial.subject] = trial.number + 1
         state.runs_by_shape[key] = state.runs_by_shape.get(key, 0) + 1
-        if outcome.verdict == "unknown" and key not in state.undecided_shapes:
+        deserves_second_try = outcome.verdict == "unknown" and outcome.set_aside != "untracked"
+        if deserves_second_try and key not in state.undecided_shapes:
             state.undecided_shapes.append(key)
         if trial.words == BALLAST_RUN:
             self._plans[trial.subject].learned.ballast = outcome.ballast
