@@ -59,7 +59,11 @@ class Confirmations:
     def discount(self, trial: Trial, outcome: RunOutcome, may_share_files: bool = False) -> RunOutcome:
         """Return what counts of the outcome of a run next to other clusters."""
         outcome = replace(outcome, is_overloaded=False)  # later runs keep their load
-        if outcome.verdict == "valid" or outcome.set_aside in ("faults", "missing") or outcome.failed_after_violation:
+        if (
+            outcome.verdict == "valid"
+            or outcome.set_aside in ("faults", "missing", "untracked")
+            or outcome.failed_after_violation
+        ):
             return outcome
         shown = damage_of(trial, outcome)
         if shown and not new_damage(self._state, trial, shown):
