@@ -100,7 +100,7 @@ def write_check_report(out: Path, history: Path | HistoryReader, results: Sequen
 
 
 def _page(history: Path | HistoryReader, results: Sequence[CheckResult], command: str) -> str:
-    from rashomon.harness.report.checked_history import checked_file, checked_run  # slow to import
+    from rashomon.cli.checked_history import checked_file, checked_run  # slow to import
     from rashomon.harness.report.page import report_page
 
     if isinstance(history, Path):

@@ -20,8 +20,8 @@ from typing import Any, Final, Literal, NamedTuple
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.harness.systems.stepped_transaction import SteppedTransaction
 from rashomon.node.protocol import Outcome
+from rashomon.studies.stepped_transaction import SteppedTransaction
 
 Handling = Literal["possible", "reads only", "waits", "refuses", "hides", "unknown", "not tried"]
 """How an isolation level handles an anomaly:

@@ -8,8 +8,8 @@
     writer.wait(0.3)
     writer.outcome              # ok (with the steps and the values read), fail or info; None while in progress
 
-The client class runs in `executables/clients.py` and takes the steps from an iterator. When it requests the next step, it
-has executed all earlier steps.
+The client class runs in `harness/systems/executables/clients.py` and takes the steps from an iterator. When it requests
+the next step, it has executed all earlier steps.
 """
 
 from __future__ import annotations
