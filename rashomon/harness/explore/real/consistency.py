@@ -21,7 +21,7 @@ def failing_kinds(subject: Subject) -> dict[str, str]:
         names = (choice.fault for case in subject.cases for stream in case.nemesis.streams for choice in stream.choices)
         faults = [(name, options) for name in dict.fromkeys(names) for options in subject.declared_options(name)]
     else:
-        faults = [fault for pattern in PATTERNS.values() for fault in pattern.faults.items()]
+        faults = [(name, {**options}) for pattern in PATTERNS.values() for name, options in pattern.faults.items()]
     return {
         kind_of_fault(name, bool(options.get("power"))): f"{reason}."
         for name, options in faults
