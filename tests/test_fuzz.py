@@ -32,9 +32,9 @@ from rashomon.harness.history.operations import HistoryOperation, PairedOperatio
 from rashomon.harness.report import write_index
 from rashomon.harness.report.junit import case_of_run, update_junit_file
 from rashomon.harness.report.run_directory import read_results
-from rashomon.harness.report.server import make_app
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.run import NoProgress, run
+from rashomon.home.server import make_app
 from rashomon.simulation.simulator.run import simulate, write_trace
 from tests.support.brute import linearizable
 from tests.support.histories import MAKERS, linearizable_history

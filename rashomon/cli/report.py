@@ -81,8 +81,8 @@ def serve_command(directory: Path | None, results: Path | None, port: int) -> No
     if not results.is_dir() and (results != RESULTS or results.exists()):
         raise BadInput(f"{results}: is not a directory: run a campaign first, or name the directory with its results")
     # These imports are slow, and `rashomon report` does not need them.
-    from rashomon.harness.report.server import serve_app
     from rashomon.home.app import make_home_app
+    from rashomon.home.server import serve_app
 
     app = make_home_app(results)
     try:

@@ -1,4 +1,4 @@
-"""The web application of `rashomon serve`. It adds generated pages to the file server of `report/server.py`.
+"""The web application of `rashomon serve`. It adds generated pages to the file server of `server.py`.
 
 /                              the home page; `query.py` has its parameters
 /<campaign>/                   the same list for one campaign, with the campaign's state
@@ -26,12 +26,12 @@ from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.render import policy, scripts, with_navigation
 from rashomon.harness.report.run_directory import is_run_directory, read_run_directory
-from rashomon.harness.report.server import find_path, make_app
 from rashomon.home.catalog import Catalog
 from rashomon.home.entry import ResultEntry
 from rashomon.home.overview import Overview
 from rashomon.home.page import HomePage, home_policy, render_page
 from rashomon.home.query import HomeQuery
+from rashomon.home.server import find_path, make_app
 from rashomon.home.times import LocalClock
 
 _SCAN_WAIT_SECONDS = 0.7

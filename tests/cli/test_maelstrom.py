@@ -219,7 +219,7 @@ rashomon: unknown subcommand 'tset': did you mean 'test'?
 
     def test_serve_uses_maelstroms_port(self, monkeypatch: pytest.MonkeyPatch) -> None:
         ports = []
-        monkeypatch.setattr("rashomon.harness.report.server.serve_app", lambda app, port, show: ports.append(port))
+        monkeypatch.setattr("rashomon.home.server.serve_app", lambda app, port, show: ports.append(port))
         assert [maelstrom(line).exit_code for line in ("serve", "serve -p 9000 -b 0.0.0.0")] == [0, 0]
         assert ports == [8080, 9000]
 

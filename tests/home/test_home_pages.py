@@ -10,7 +10,8 @@ import pytest
 from click.testing import CliRunner
 
 from rashomon.cli.main import main
-from rashomon.harness.report import server, write_index
+from rashomon.harness.report import write_index
+from rashomon.home import server
 from rashomon.home.app import make_home_app
 from rashomon.home.times import LocalClock
 

@@ -18,10 +18,10 @@ from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
 from rashomon.harness.errors import BadInput
-from rashomon.harness.report.server import make_app
 from rashomon.harness.runs.replay import compare_runs, read_spec, verify_custom_code
 from rashomon.harness.spec.run import FORMAT, CodeFile, NemesisSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.home.server import make_app
 from tests.support.sample_run import SampleRun, sample_spec, some_faults
 from tests.support.snapshots import message_contains, wording
 from tests.support.specs import spec_of

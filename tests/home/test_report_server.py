@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from rashomon.harness.report.server import make_app
+from rashomon.home.server import make_app
 
 
 def test_reports_listings_and_files(tmp_path: Path) -> None:
