@@ -182,7 +182,8 @@ def _as_typed(line: str | Mapping[str, Any]) -> str:
     if isinstance(line, str):
         return line
     command = line["run"].rstrip()
-    return f"{command} &" if line.get("ports") and not command.endswith("&") else command
+    is_foreground = (line.get("ports") or line.get("starts")) and not (line.get("background") or command.endswith("&"))
+    return f"{command} &" if is_foreground else command
 
 
 def _client_lines(data: Mapping[str, Any]) -> Iterator[str]:

@@ -40,7 +40,7 @@ from rashomon.harness.systems.compose.format import Project
 from rashomon.harness.systems.compose.passwords import learn_passwords
 from rashomon.harness.systems.compose.roles import database_of
 from rashomon.harness.systems.start_lines.lines import likely_ports_of_replicas, replica_lines
-from rashomon.harness.systems.start_lines.procfile import has_start_lines
+from rashomon.start_files.procfile import has_start_lines
 
 
 class _ClientKind(click.Choice):  # type: ignore[type-arg]

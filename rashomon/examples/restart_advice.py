@@ -12,7 +12,7 @@ from pathlib import Path
 from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.start_lines.commands import commands_of
-from rashomon.harness.systems.start_lines.lines import FailedRestart, StartLine, replica_lines
+from rashomon.harness.systems.start_lines.lines import FailedRestart, StartLine, latest_start_of, replica_lines
 
 _OPTION = re.compile(r"(?<=\s)--?[A-Za-z][\w.-]*")
 _FOUNDING_WORD = re.compile("init|bootstrap|new|create|format|first")
@@ -54,7 +54,9 @@ def possible_fixes(
 ) -> Iterator[RestartFix]:
     """Yield the most likely fix first. `directories` has the files that each replica has written."""
     lines = description.start
-    line_by_replica = {replica: lines[index].run for replica, index in replica_lines(lines).items()}
+    line_by_replica = {
+        replica: lines[latest_start_of(lines, replica)].run.rstrip(" &") for replica in replica_lines(lines)
+    }
     if not (failure.exits or description.after_each_start):
         yield from (RestartFix(step=step) for step in _repeated_steps(lines, failure.error))
     if any(line.restart for line in lines):
@@ -72,7 +74,10 @@ def _repeated_steps(lines: Sequence[StartLine], error: str) -> list[str]:
     """
     replicas = [line for line in lines if line.ports]
     later = lines[lines.index(replicas[0]) :]
-    steps = Counter(_for_any_replica(line.run, replicas) for line in later if line.is_step and not line.pause_seconds)
+    actions = [
+        line for line in later if line.is_step and not (line.pause_seconds or line.is_shell_setting or line.files_of)
+    ]
+    steps = Counter(_for_any_replica(line.run, replicas) for line in actions)
     stems = {word[:_STEM_LENGTH] for word in re.findall(rf"[a-z]{{{_STEM_LENGTH},}}", error.lower())}
     # The name of the program, for example, tells no step from another.
     stems = {stem for stem in stems if not all(stem in step.lower() for step in steps)}

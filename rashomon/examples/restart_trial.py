@@ -113,11 +113,12 @@ def _delays_in_reverse(description: Description, start_seconds: dict[str, float]
     The result is empty if little time can be saved.
     """
     lines = description.start
+    if any(line.background or line.owner or (line.is_background and ";" in line.run) for line in lines):
+        return {}  # the next line has to wait for the end of such a line
     replica_by_index = {index: replica for replica, index in replica_lines(lines).items()}
-    commands = [index for index, line in enumerate(lines) if line.ports or not line.is_shell_setting]
     delays: dict[int, float] = {}
     gain_seconds = 0.0
-    for index, following in reversed(list(pairwise(commands))):
+    for index, following in reversed(list(pairwise(range(len(lines))))):
         if index in replica_by_index and following in replica_by_index:
             seconds = [start_seconds[replica_by_index[line]] for line in (index, following)]
             delays[index] = delays.get(following, 0.0) + max(seconds[1] - seconds[0], 0.0) + 1.0 + seconds[1] / 4
@@ -128,7 +129,7 @@ def _delays_in_reverse(description: Description, start_seconds: dict[str, float]
 def _can_start_together(system: type[StartLinesSystem], delays: dict[int, float], healthy: _Service) -> bool:
     """Try the order that is least likely to work, so that no run depends on the outcome of a race."""
     lines = [
-        line.model_copy(update={"run": f"sleep {delays[index]:.1f}\n{line.run}"}) if index in delays else line
+        line.model_copy(update={"run": f"sleep {delays[index]:.1f} &&\n{line.run}"}) if index in delays else line
         for index, line in enumerate(system.description.start)
     ]
     description = system.description.model_copy(update={"start": lines, "start_together": True})

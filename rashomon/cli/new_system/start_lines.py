@@ -13,9 +13,9 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, replica_lines
-from rashomon.harness.systems.start_lines.procfile import AFTER_EACH_START, PastedLine, env_file_of, read_start_lines
 from rashomon.harness.text import counted, list_first, shorten
 from rashomon.secrets.redact import redact
+from rashomon.start_files.procfile import AFTER_EACH_START, PastedLine, env_file_of, read_start_lines
 
 _MAX_LISTED = 5
 
@@ -24,8 +24,8 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
     """Start the lines of a file once, and return the keys that describe them. Raises `BadInput` or `ClusterError`."""
     all_lines = read_start_lines(path)
     pasted = [line for line in all_lines if not line.label]
-    from rashomon.harness.clusters.start_lines.discovery import discover  # unavailable on Windows
-    from rashomon.harness.clusters.start_lines.whole_clusters import SeveralServers
+    from rashomon.start_files.discovery import discover  # unavailable on Windows
+    from rashomon.start_files.whole_clusters import SeveralServers
 
     click.echo(f"Trying {counted(len(pasted), 'line')} of {path}, with private files and ports ...")
     try:
@@ -39,8 +39,8 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
         if line.shared_ports:
             ports = "  (shared by all replicas, without faults)"
         command = shorten(" ".join(redact(line.run).split()), 70)
-        files = f"  (with the files of {line.files_of})" if line.files_of else ""
-        click.echo(visible(f"  {replica_by_index.get(index, 'step'):<6}{command}{ports}{files}"))
+        owner = f"  (as part of {line.files_of})" if line.files_of else ""
+        click.echo(visible(f"  {replica_by_index.get(index) or line.starts or 'step':<6}{command}{ports}{owner}"))
     if found.hidden:
         hidden = list_first(found.hidden, _MAX_LISTED)
         click.echo(visible(f"Data from an earlier start is hidden from every run, and stays as it is: {hidden}."))
@@ -106,4 +106,4 @@ def _propose(original: Path, lines: Sequence[str]) -> str:
 
 
 def _as_entry(line: StartLine) -> str | dict[str, Any]:
-    return line.model_dump(exclude_defaults=True) if line.ports or line.shared_ports or line.files_of else line.run
+    return line.model_dump(exclude_defaults=True) if line.ports or line.shared_ports or line.owner else line.run

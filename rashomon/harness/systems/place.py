@@ -91,6 +91,8 @@ class Programs:
     """
     has_open_input: bool = field(default=False, kw_only=True)
     """Whether a read of the standard input waits, as at an unused terminal, instead of finding its end."""
+    files: Sequence[int] = field(default=(), kw_only=True)
+    """The file descriptors that the programs inherit."""
 
 
 class ProgramEnded(ClusterError):

@@ -34,6 +34,7 @@ keys:
     interactive     whether the program is attached to this process's standard input and terminal
     open_input      whether any other program gets an empty pipe as its standard input, instead of `/dev/null`
     view            if not null, the programs get this private view of all files; see `private_files.py`
+    files           the descriptors that the programs inherit
     daemons         whether the member stays up, after its program has succeeded, until its last process exits
 """
 
@@ -80,8 +81,6 @@ PREPARING = "{}.unfinished"
 """Given a working directory, the path of the file that exists until `prepare` has succeeded there."""
 PREPARED_ELSEWHERE = "{}.prepared"
 """Given a working directory, the path of the file that says that `prepare` has succeeded and left the directory empty."""
-KEEP_HOST_NAME = "keep-host-name"
-"""The name of a file next to `hosts`. If it exists, all members have the machine's host name."""
 CANNOT_START = 127
 """The exit code if a program cannot be started. Shells use the same code."""
 
@@ -127,7 +126,7 @@ def isolate(config: Mapping[str, Any]) -> None:
 
     The children also get private shared memory, because segments left by killed programs would leak, and replicas could
     interfere through them. The children get their own host name too, because the machine's name cannot be resolved
-    inside the namespace.
+    inside the namespace. Programs with a view keep that name, since they assume that they share the machine.
     """
     view = config["view"]
     files = view["changes"] if view else config["temporary"]
@@ -140,8 +139,7 @@ def isolate(config: Mapping[str, Any]) -> None:
             _mount_all(config["hosts"], config["folder"] if config["user"] else None, config["temporary"], view)
         elif view:
             private_files.mount_scratch(view)
-    keeps_name = Path(config["hosts"]).with_name(KEEP_HOST_NAME).exists()
-    if not keeps_name and (name := _name_of_member(config["hosts"])):
+    if not view and (name := _name_of_member(config["hosts"])):
         socket.sethostname(name)
 
 
@@ -197,6 +195,8 @@ def suitable_environment(caller: Mapping[str, str], config: Mapping[str, Any]) -
             del environment[name]
     if config.get("view"):  # the program that `go run` links is not the replica's data
         environment["GOTMPDIR"] = f"{config['view']['work']}/{private_files.SCRATCH}"
+        # Without this variable, `mysqld_safe` concludes from the read-only `/` that it is not root.
+        environment.setdefault("USER", "root")
     if config["user"]:
         environment |= {"HOME": "/mnt", "USER": config["user"], "LOGNAME": config["user"]}
     return environment
@@ -335,7 +335,7 @@ class _MemberPrograms:
                 stdin=None if self._config["interactive"] else no_input,
                 start_new_session=not self._config["interactive"],
                 preexec_fn=self._switch_user,
-                pass_fds=files,
+                pass_fds=[*files, *self._config.get("files", ())],
             )
         except OSError as error:
             print(f"{command[0]} cannot be started: {error.strerror}", file=sys.stderr, flush=True)

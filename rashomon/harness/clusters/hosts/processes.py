@@ -117,7 +117,7 @@ class Processes(Host):
 
     def _spawn(self, name: str, replica: str, programs: Programs) -> subprocess.Popen[bytes]:
         (command,) = [self._enter(replica, programs)] if self._enter else programs.commands.values()
-        environment, files = dict(programs.environment), []
+        environment, files = dict(programs.environment), list(programs.files)
         if self._server and name == replica:  # scripts keep the true clock and a healthy disk
             command, files = self._server.wrap(replica, command), [self._server.descriptor]
             if self._disks.server:

@@ -161,6 +161,7 @@ class Namespaces(ClusterNetwork):
             view=view,
             daemons=programs.project is not None,
             open_input=programs.has_open_input,
+            files=programs.files,
         )
 
     def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:

@@ -76,6 +76,7 @@ def inside_command(
     view: Mapping[str, Any] | None = None,
     daemons: bool = False,
     open_input: bool = False,
+    files: Sequence[int] = (),
 ) -> list[str]:
     """Return the command line that runs programs in a network namespace, using `inside.py`. `network` is the pid of
     `wire.py`.
@@ -95,6 +96,7 @@ def inside_command(
         "view": view,
         "daemons": daemons,
         "open_input": open_input,
+        "files": files,
     }
     return [*executable_command("inside"), json.dumps(config)]
 

@@ -32,6 +32,7 @@ class LineProcesses(Processes):
 
     def __init__(self, children: Children, network: SharedLocalhost) -> None:
         super().__init__(children, network.enter)
+        self.children = children
         self._network = network
         self._disks.preparation = "a step of `start`"
         self._restart_lines = RestartLines(children, network)
@@ -39,10 +40,15 @@ class LineProcesses(Processes):
         """How long each replica has taken to listen."""
         self._started: set[str] = set()
         """The replicas that have been started since their files were last erased."""
+        self.set_up_commands: dict[str, list[str]] = {}
+        """The command of each replica's next start, if that start is part of the set-up."""
 
     def _programs_at(self, place: Place, system: System) -> Programs:
         assert isinstance(system, StartLinesSystem)
         programs = system.programs_at(place)
+        if set_up := self.set_up_commands.pop(place.replica, None):
+            self._started.add(place.replica)
+            return replace(programs, commands={"line": set_up})
         if place.start > 1 and (command := system.line_of(place.replica).restart):
             line = f"START={place.start}\n{command}"
         elif place.replica in self._started:

@@ -13,7 +13,6 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.children import Children
-from rashomon.harness.clusters.executables.inside import KEEP_HOST_NAME
 from rashomon.harness.clusters.executables.listening_ports import Listener, read_listeners
 from rashomon.harness.clusters.executables.shared_localhost import ephemeral_ports
 from rashomon.harness.clusters.networks.namespaces import Namespaces
@@ -57,10 +56,6 @@ class SharedLocalhost(Namespaces):
         machine = socket.gethostname()
         names = [name for name in (machine, machine.partition(".")[0]) if name.isascii()]
         super()._write_names({**dict.fromkeys(names, "127.0.0.1"), **hosts})
-
-    def keep_host_name(self) -> None:
-        """Give the machine's host name to all programs that start from now on."""
-        (self._children.directory / KEEP_HOST_NAME).touch()
 
     def start_shared_service(
         self, ports: Sequence[int], programs_in: Callable[[Path], Programs], seconds: float

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.faults import timing
@@ -21,10 +22,12 @@ from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.start_lines.host import LineProcesses
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
+from rashomon.harness.clusters.start_lines.steps import HeldReplica, Neighbors
 from rashomon.harness.clusters.waiting import wait_until
-from rashomon.harness.systems.death import last_lines
+from rashomon.harness.systems.death import last_lines, last_output_of
 from rashomon.harness.systems.place import Place
-from rashomon.harness.systems.start_lines.lines import StartLine, replica_lines
+from rashomon.harness.systems.start_lines.lines import StartLine, latest_start_of, replica_lines
+from rashomon.harness.systems.start_lines.scripts import LineScript
 from rashomon.harness.systems.start_lines.system import StartLinesSystem, hint_for_failed_line
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import shorten
@@ -47,6 +50,11 @@ class _Work(NamedTuple):
     cpu_seconds: float
 
 
+class _Start(NamedTuple):
+    script: LineScript
+    began_at: float
+
+
 class OrderedReplicas(ReplicaSet):
     """The replicas of a description with `start`."""
 
@@ -62,6 +70,10 @@ class OrderedReplicas(ReplicaSet):
         self._predecessors: dict[str, list[str]] = {}
         """For each replica whose restart is in progress, the earlier replicas that restart together with it."""
         self._work: dict[str, _Work] = {}
+        self._held: dict[str, HeldReplica] = {}
+        """The replicas as part of which later lines run."""
+        self._starting: dict[str, _Start] = {}
+        """The servers that the set-up has started, until they listen."""
 
     @property
     def _lines_system(self) -> StartLinesSystem:
@@ -70,22 +82,27 @@ class OrderedReplicas(ReplicaSet):
 
     def start_all(self, places: Mapping[str, Place]) -> None:
         self.prepare_start(places)
-        lines = self._lines_system.description.start
+        system = self._lines_system
+        lines = system.description.start
         replica_by_index = {index: replica for replica, index in replica_lines(lines).items()}
-        if any(line.shared_ports for line in lines):
-            self._network.keep_host_name()
-        started: list[str] = []
-        for index, line in enumerate(lines):
-            if replica := replica_by_index.get(index):
-                if replica not in started:
-                    group = [name for name in self.names if self._group_of(name) == self._group_of(replica)]
-                    self._start_group(group)
-                    started += group
-            elif line.shared_ports:
-                programs_in = partial(self._lines_system.programs_of_line, index)
-                self._network.start_shared_service(line.shared_ports, programs_in, self.ready_seconds)
-            elif line.is_step:
-                self._run_step(index, may_repeat=index > min(replica_by_index))
+        shutil.rmtree(self._script(0).path.parent, ignore_errors=True)
+        self._starting.clear()
+        with ExitStack() as stack:
+            owners = {line.owner for line in lines if line.owner}
+            self._held = {name: stack.enter_context(closing(HeldReplica(self._directory))) for name in owners}
+            for index, line in enumerate(lines):
+                if not (line.ports and system.description.start_together):
+                    self._await_servers()
+                if replica := replica_by_index.get(index):
+                    self._start_server(replica, index)
+                elif line.starts:
+                    self._start_server(line.starts, index)
+                elif line.shared_ports:
+                    programs_in = partial(system.programs_of, self._script(index).command(line.run))
+                    self._network.start_shared_service(line.shared_ports, programs_in, self.ready_seconds)
+                else:
+                    self._run_step(index, running=list(replica_lines(lines[:index])))
+            self._await_servers()
 
     def _group_of(self, replica: str) -> int:
         """Return a number that is the same for the replicas that start together, and grows with their order."""
@@ -93,7 +110,7 @@ class OrderedReplicas(ReplicaSet):
         index = replica_lines(description.start)[replica]
         if not description.start_together:
             return index
-        return sum(line.is_step or bool(line.shared_ports) for line in description.start[:index])
+        return sum(not (line.ports or line.is_shell_setting) for line in description.start[:index])
 
     def start_all_empty(self) -> None:
         in_parallel(self.kill, self.names)
@@ -175,7 +192,9 @@ class OrderedReplicas(ReplicaSet):
             if self.state(earlier) != "up" or not self._is_listening(earlier):
                 return f"it was restarted while {earlier} was not running, and its line may need the earlier lines"
         between = self._lines_between(predecessors[0], replica) if predecessors else []
-        if steps := [line.run for line in between if line.is_step and not line.pause_seconds]:
+        if steps := [
+            line.run for line in between if line.is_step and not (line.pause_seconds or line.is_shell_setting)
+        ]:
             return f"it was restarted together with {predecessors[0]}, but without the step `{shorten(redact(steps[0]), 60)}`"
         return None
 
@@ -193,43 +212,97 @@ class OrderedReplicas(ReplicaSet):
 
     # The first start
 
-    def _start_group(self, replicas: Sequence[str]) -> None:
-        began = timing.monotonic()
-        for replica in replicas:
+    @property
+    def _directory(self) -> Path:
+        return self._line_host.children.directory
+
+    def _script(self, index: int) -> LineScript:
+        return LineScript(self._directory, index)
+
+    def _start_server(self, replica: str, index: int) -> None:
+        """Run a line that starts a server. If the line ends, wait for that, since the next line continues its shell."""
+        line = self._lines_system.description.start[index]
+        script = self._script(index)
+        if line.starts:
+            self._wait(lambda: not self._is_listening(replica), self.ready_seconds)
+        if held := self._held.get(replica):
+            held.run(script, line.run, saves_state=line.is_background)
+        if not line.starts:
+            self._line_host.set_up_commands[replica] = held.command if held else self._first_command(line, script)
             self.start_first(replica)
-        for replica in replicas:
+        self._starting[replica] = _Start(script, timing.monotonic())
+        if line.is_background:
+            self._wait_for_start(replica, lambda: script.has_ended, "did not finish its line", "remove `background`")
+
+    def _first_command(self, line: StartLine, script: LineScript) -> list[str]:
+        return script.write(line.run, saves_state=True) if line.is_background else script.command(line.run)
+
+    def _await_servers(self) -> None:
+        for replica, start in list(self._starting.items()):
             ports = self._lines_system.line_of(replica).ports
-            self._wait_for_port(replica, ports)
-            seconds = timing.monotonic() - began
+            problem = f"did not listen on port {' or '.join(map(str, ports))}"
+            self._wait_for_start(replica, partial(self._is_listening, replica), problem, "correct its `ports`")
+            seconds = timing.monotonic() - start.began_at
             self._record_start(seconds)
             self._line_host.after_first_start(replica, ports, seconds)
+            del self._starting[replica]
 
-    def _wait_for_port(self, replica: str, ports: list[int]) -> None:
-        if not self._wait(lambda: self._is_listening(replica), self.ready_seconds):
+    def _wait_for_start(self, replica: str, condition: Callable[[], bool], problem: str, advice: str) -> None:
+        def is_met() -> bool:
+            if self._starting[replica].script.exit_code():
+                self._held[replica].close()  # so the replica exits with that code
+            return condition()
+
+        if not self._wait(is_met, self.ready_seconds):
             log = last_lines(self.host.end_of_log(replica), self.system.quoted_lines) or "nothing"
             raise ClusterError(
-                f"{replica} did not listen on port {' or '.join(map(str, ports))} within {self.ready_seconds:g} s: correct "
-                f"its `ports` in {self.system.title_for_people}, or raise `ready_seconds`; its log ends with: {log}",
+                f"{replica} {problem} within {self.ready_seconds:g} s: {advice} in {self.system.title_for_people}, "
+                f"or raise `ready_seconds`; its log ends with: {log}",
                 replica=replica,
             )
 
-    def _run_step(self, index: int, may_repeat: bool) -> None:
+    def _run_step(self, index: int, running: Sequence[str]) -> None:
         system = self._lines_system
-        place = self.places[self.names[0]]
-        programs = system.programs_of_step(index, self.places)
+        line = system.description.start[index]
         deadline = timing.monotonic() + self.ready_seconds
-        step = shorten(redact(system.description.start[index].run), 80)
-        while True:
-            with closing(self.host.start_script("steps", place, programs)) as process:
-                self._wait(lambda: process.exit_code() is not None, self.ready_seconds)
-                result = ScriptResult(process.exit_code(), process.output())
-            if result.exit_code == 0:
-                self.output_by_step[step] = result.output
-                return
-            if not may_repeat or timing.monotonic() > deadline:
+        step = shorten(redact(line.run), 80)
+        while (
+            result := self._run_in_replica(index) if line.files_of else self._run_alone(index, running)
+        ).exit_code != 0:
+            if not running or timing.monotonic() > deadline:
                 hint = hint_for_failed_line(system.project, result.exit_code, result.output)
                 raise ClusterError(f"the step `{step}` of {system.title_for_people} {result}{hint}")
             timing.sleep(RETRY_SECONDS)
+        self.output_by_step[step] = result.output
+
+    def _run_alone(self, index: int, running: Sequence[str]) -> ScriptResult:
+        system = self._lines_system
+        place = self.places[self.names[0]]
+        command = self._script(index).write(system.description.start[index].run, saves_state=True)
+        with closing(Neighbors(self._line_host.children, running)) as neighbors:
+            programs = neighbors.given_to(system.programs_of(command, place.shared))
+
+            def has_ended() -> bool:
+                neighbors.serve()
+                return process.exit_code() is not None
+
+            with closing(self.host.start_script("steps", place, programs)) as process:
+                self._wait(has_ended, self.ready_seconds)
+                return ScriptResult(process.exit_code(), process.output())
+
+    def _run_in_replica(self, index: int) -> ScriptResult:
+        """Run a step with `files_of`. It may restart the server, which then has to listen again."""
+        lines = self._lines_system.description.start
+        replica = lines[index].files_of
+        script = self._script(index)
+        log_size = self.host.log_sizes()[replica]
+        began_at = timing.monotonic()
+        self._held[replica].run(script, lines[index].run, saves_state=True)
+        self._wait(lambda: script.has_ended or script.exit_code() is not None, self.ready_seconds)
+        if script.has_ended and latest_start_of(lines, replica) < index:
+            self._starting[replica] = _Start(script, began_at)
+        output = last_output_of(self._line_host.children.end_of_log(replica, log_size), 3)
+        return ScriptResult(0 if script.has_ended else script.exit_code(), output)
 
     def _wait(self, condition: Callable[[], bool], seconds: float) -> bool:
         """Wait for a condition, and return whether it holds. Raises `ClusterError` if a replica exits."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import secrets
 import shlex
 import shutil
-import sys
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -13,24 +12,18 @@ from functools import partial
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters import replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
-from rashomon.harness.clusters.executables.listening_ports import read_listeners
-from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY
 from rashomon.harness.clusters.start_lines import cleanups
 from rashomon.harness.clusters.start_lines.network import SharedLocalhost
+from rashomon.harness.clusters.start_lines.repeated_starts import CHANGING_VALUE_ADVICE, OfflineStarts
 from rashomon.harness.clusters.start_lines.servers import ListeningProcess, find_server
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.start_lines.commands import commands_of, without
+from rashomon.harness.systems.start_lines.lines import latest_start_of
+from rashomon.harness.systems.start_lines.scripts import LineScript
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact
-
-_COMMAND_SECONDS = 5.0
-"""How much longer than the first start a command may take in an experiment. Without a network, it may wait for another
-replica in vain.
-"""
 
 
 class RestartLines:
@@ -43,6 +36,8 @@ class RestartLines:
         self._tried_kinds: dict[str, set[tuple[Path, str]]] = {}
         """The directories and suffixes of the files that each replica had in its experiments."""
         self._servers: dict[str, ListeningProcess] = {}
+        self._repeatable: set[str] = set()
+        """The replicas whose lines are known to start the same server again."""
         self.first_start_seconds: dict[str, float] = {}
 
     def record_first_start(self, replica: str, ports: Collection[int], seconds: float) -> None:
@@ -54,8 +49,11 @@ class RestartLines:
 
     def line_of(self, replica: str, system: StartLinesSystem) -> str:
         """Return the line of a stopped replica without its clean-up. Raises `ClusterError` if that cannot be left out."""
-        line = system.line_of(replica).run
-        self._experiment(replica, system)
+        index = latest_start_of(system.description.start, replica)
+        line = system.description.start[index].run
+        if replica not in self._repeatable:
+            self._require_same_values(replica, system, index)
+        self._experiment(replica, system, line)
         if not (cleanup := self._cleanups.get(replica)):
             return line
         unlocking = shlex.join(["rm", "-f", *sorted(map(str, cleanup.locks))])
@@ -71,8 +69,21 @@ class RestartLines:
             notes.append(f"the restarts of {replica} skipped the clean-up in its line: {commands}")
         return notes
 
-    def _experiment(self, replica: str, system: StartLinesSystem) -> None:
-        commands = commands_of(system.line_of(replica).run)
+    def _require_same_values(self, replica: str, system: StartLinesSystem, index: int) -> None:
+        line = system.description.start[index].run
+        script = LineScript(self._children.directory, index)
+        programs_in = partial(system.programs_in_place_of, replica, line)
+        server = self._servers.get(replica)
+        if server and (change := self._offline(replica, system).changing_value(script, line, server, programs_in)):
+            raise ClusterError(
+                f"{replica} cannot be restarted, because its line gives the server {redact(change)} at each start: "
+                f"in {system.title_for_people}, {CHANGING_VALUE_ADVICE}",
+                replica=replica,
+            )
+        self._repeatable.add(replica)
+
+    def _experiment(self, replica: str, system: StartLinesSystem, line: str) -> None:
+        commands = commands_of(line)
         server = self._servers.get(replica)
         has_launcher = server is not None and not any(map(server.is_started_by, commands))
         if not (has_launcher or cleanups.may_clean_up(commands)):
@@ -116,22 +127,11 @@ class RestartLines:
     def _run(
         self, replica: str, system: StartLinesSystem, changes: Path, script: str, variables: Mapping[str, str]
     ) -> bool:
-        """Implement `cleanups.ExperimentView.run`. The script has no network, so that other replicas never see the copy."""
-        name = f"experiment-{replica}"
+        """Implement `cleanups.ExperimentView.run`."""
         programs = system.programs_in_place_of(replica, script, changes)
-        offline = [sys.executable, "-IS", str(EXECUTABLES_DIRECTORY / "offline.py"), *programs.commands["line"]]
-        command = self._network.enter(replica, replace(programs, commands={"line": offline}))
-        child = self._children.spawn(name, command, {**programs.environment, **variables}, is_supervised=True)
-        ports = system.line_of(replica).ports
+        programs = replace(programs, environment={**programs.environment, **variables})
+        return self._offline(replica, system).run(programs) is None
 
-        def is_listening() -> bool:
-            newest = replica_processes.descendants(child.pid)[-1:]
-            return any(listener.port in ports for pid in newest for listener in read_listeners(pid))
-
-        seconds = self.first_start_seconds.get(replica, 0.0) + _COMMAND_SECONDS
-        try:
-            wait_until(lambda: child.poll() is not None or is_listening(), seconds, poll_seconds=0.05)
-            return not is_listening()
-        finally:
-            self._children.kill(name)
-            self._children.log_path(name).unlink()
+    def _offline(self, replica: str, system: StartLinesSystem) -> OfflineStarts:
+        seconds = self.first_start_seconds.get(replica, 0.0)
+        return OfflineStarts(self._children, self._network, replica, system.line_of(replica).ports, seconds)

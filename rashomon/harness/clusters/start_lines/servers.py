@@ -15,6 +15,9 @@ from rashomon.harness.systems.start_lines.commands import LineCommand
 _PREFIX = re.compile(r"\w+=.*|exec|env|nohup")
 _OPERATOR = re.compile(r"\d*[<>|&].*")
 
+AUTOMATIC_VARIABLES = ("_", "PWD", "OLDPWD", "SHLVL", "HOSTNAME", "GOTMPDIR", "LC_CTYPE")
+"""The variables that a shell or `executables/inside.py` sets."""
+
 
 class ListeningProcess(NamedTuple):
     """A listening process, and how to start it without its launcher."""
@@ -29,6 +32,21 @@ class ListeningProcess(NamedTuple):
     def script(self) -> str:
         return f"cd {shlex.quote(self.directory)} && {shlex.join(self.arguments)}"
 
+    @property
+    def has_title(self) -> bool:
+        """Whether the server may have replaced its arguments with a title."""
+        return len(self.arguments) == 1
+
+    def difference_from(self, other: ListeningProcess) -> str:
+        """Return how another start of the server differs from this one, or an empty string. It quotes no value."""
+        if self.arguments[1:] != other.arguments[1:]:  # `go run` builds the program in a new place
+            return "other arguments"
+        if self.directory != other.directory:
+            return "another working directory"
+        names = (self.environment.keys() & other.environment.keys()).difference(AUTOMATIC_VARIABLES)
+        changed = sorted(name for name in names if self.environment[name] != other.environment[name])
+        return f"another value of ${changed[0]}" if changed else ""
+
     def is_started_by(self, command: LineCommand) -> bool:
         """Return whether a command is the server's own command line, so that no launcher runs."""
         try:
@@ -38,7 +56,7 @@ class ListeningProcess(NamedTuple):
         words = list(takewhile(lambda word: not _OPERATOR.fullmatch(word), words))
         if not words:
             return False
-        if len(self.arguments) == 1:  # some servers replace their arguments with a title
+        if self.has_title:
             return Path(self.arguments[0].partition(" ")[0]).name == Path(words[0]).name
         if len(words) > len(self.arguments):
             return False

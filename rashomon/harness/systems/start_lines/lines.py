@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import re
 import shlex
-import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from itertools import groupby
-from pathlib import Path
 from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
 
 from rashomon.harness.spec.run import MAX_REPLICAS
-from rashomon.harness.systems.place import Programs
 from rashomon.harness.yaml_document import validation_error
 
 _SHELL_SETTINGS = (
@@ -63,13 +60,22 @@ class StartLine(BaseModel):
     )
     shared_ports: list[Annotated[int, Field(ge=1, le=65535)]] = Field(
         default=[],
-        description="The ports of a service that all replicas share and that no fault affects, such as Erlang's `epmd`. With "
-        "such an entry, all lines have the machine's host name instead of `n1`, `n2`, and so on.",
+        description="The ports of a service that all replicas share and that no fault affects, such as Erlang's `epmd`.",
     )
     files_of: str = Field(
         default="",
-        description="For a step, an earlier replica such as `n1`, whose files, locks and Unix sockets the step uses. Later "
-        "lines do not see the changes of such a step.",
+        description="For a step, an earlier replica such as `n1`, as part of which the step runs, for example to restart its "
+        "server. Later replicas do not see the changes of such a step.",
+    )
+    starts: str = Field(
+        default="",
+        description="A replica such as `n1`, whose server an earlier step has stopped, and this line starts again. The line "
+        "is also used for the replica's restarts.",
+    )
+    background: bool = Field(
+        default=False,
+        description="Whether the line ends while its server keeps running, as `pg_ctl start` does. The next line then waits "
+        "for that end, and gets this line's variables. This is always so for a line that ends with `&`.",
     )
 
     @model_validator(mode="before")
@@ -83,13 +89,22 @@ class StartLine(BaseModel):
         return float(match[1]) if (match := _PAUSE.fullmatch(self.run)) else 0.0
 
     @property
+    def is_background(self) -> bool:
+        return self.background or self.run.rstrip().endswith("&")
+
+    @property
+    def owner(self) -> str:
+        """The earlier replica as part of which the line runs, or an empty string."""
+        return self.files_of or self.starts
+
+    @property
     def is_step(self) -> bool:
         """Whether the line is a command that runs to its end."""
-        return not (self.ports or self.shared_ports or self.is_shell_setting)
+        return not (self.ports or self.shared_ports or self.starts)
 
     @property
     def is_shell_setting(self) -> bool:
-        """Whether the line only changes the shell for the following lines, as `cd bin` and `export A=1` do."""
+        """Whether the line seems to change only the shell, as `cd bin` and `export A=1` do. It runs like any other line."""
         if _FUNCTION.fullmatch(self.run):
             return True
         text = _OR_EXIT.sub("", self.run)
@@ -156,7 +171,7 @@ def _check_lines(lines: list[StartLine]) -> list[StartLine]:
             )
             raise validation_error(sentence, number, "ports")
         taken.update(line.ports, line.shared_ports)
-        if line.shared_ports and (line.ports or line.is_shell_setting):
+        if line.shared_ports and line.ports:
             sentence = "only a service that is no replica can have `shared_ports`: start it on a separate line"
             raise validation_error(sentence, number, "shared_ports")
         if line.restart and not line.ports:
@@ -165,9 +180,13 @@ def _check_lines(lines: list[StartLine]) -> list[StartLine]:
             )
         if line.files_of and not line.is_step:
             raise validation_error("only a step can use the files of a replica: remove this key", number, "files_of")
-        if line.files_of and line.files_of not in replica_lines(lines[:number]):
-            sentence = f"no earlier line starts {line.files_of}: name a running replica, such as n1"
-            raise validation_error(sentence, number, "files_of")
+        if line.starts and (line.ports or line.shared_ports):
+            raise validation_error("the replica's first line has its ports: remove them here", number, "starts")
+        if line.background and not (line.ports or line.starts):
+            raise validation_error("only a server runs in the background: remove this key", number, "background")
+        if line.owner and line.owner not in replica_lines(lines[:number]):
+            sentence = f"no earlier line starts {line.owner}: name a running replica, such as n1"
+            raise validation_error(sentence, number, "files_of" if line.files_of else "starts")
     return lines
 
 
@@ -178,6 +197,12 @@ def replica_lines(lines: Sequence[StartLine]) -> dict[str, int]:
     """Return the index of each replica's line, by the name of the replica."""
     indexes = [index for index, line in enumerate(lines) if line.ports]
     return {f"n{number}": index for number, index in enumerate(indexes, 1)}
+
+
+def latest_start_of(lines: Sequence[StartLine], replica: str) -> int:
+    """Return the index of the last line that starts a replica's server."""
+    again = [index for index, line in enumerate(lines) if line.starts == replica]
+    return again[-1] if again else replica_lines(lines)[replica]
 
 
 def ports_by_replica(lines: Sequence[StartLine]) -> dict[str, list[int]]:
@@ -191,18 +216,3 @@ def likely_ports_of_replicas(lines: Sequence[StartLine], stated: Sequence[int]) 
     all_ports = [sorted(ports) for ports in ports_by_replica(lines).values()]
     rank = next((ports.index(port) for port in stated for ports in all_ports if port in ports), 0)
     return [[*ports[rank:], *ports[:rank]] for ports in all_ports]
-
-
-def shell() -> str:
-    """Return the shell that runs the lines. Manuals assume bash."""
-    return "bash" if shutil.which("bash") else "sh"
-
-
-def programs_of_line(
-    lines: Sequence[StartLine], index: int, project: Path, changes: Path, variables: Mapping[str, str]
-) -> Programs:
-    """Return how to run one line, after the shell settings that precede it. `changes` receives the files that it writes."""
-    settings = [line.run for line in lines[:index] if not line.ports and line.is_shell_setting]
-    command = [shell(), "-c", "\n".join([*settings, lines[index].run])]
-    environment = {"PYTHONDONTWRITEBYTECODE": "1", **variables}  # bytecode would count as the replica's data
-    return Programs({"line": command}, environment, changes, project=project)

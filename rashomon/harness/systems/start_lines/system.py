@@ -6,6 +6,7 @@ import errno
 import os
 import re
 import shutil
+import socket
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -18,7 +19,8 @@ from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.replica_kinds import ReplicaKind
 from rashomon.harness.systems.start_lines.commands import commands_of
 from rashomon.harness.systems.start_lines.env_file import read_env_file
-from rashomon.harness.systems.start_lines.lines import StartLine, programs_of_line, replica_lines
+from rashomon.harness.systems.start_lines.lines import StartLine, latest_start_of, replica_lines
+from rashomon.harness.systems.start_lines.scripts import LineScript, line_programs
 
 _NOT_FOUND = 127
 _USER_ERROR = re.compile(r"\b(run|running) (\w+ )?as root\b|\broot\W? (user|privileges|execution)\b|\bchown: ")
@@ -41,7 +43,8 @@ class StartLinesSystem(ExternalSystem):
 
     @property
     def client_variables(self) -> Mapping[str, str]:
-        return {**super().client_variables, "REPLICA_ALIASES": "localhost 127.0.0.1 0.0.0.0 [::1] [::]"}
+        aliases = f"localhost 127.0.0.1 0.0.0.0 [::1] [::] {socket.gethostname()}"
+        return {**super().client_variables, "REPLICA_ALIASES": aliases}
 
     def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
         if replicas is not None and (problem := self._problem_of_count(replicas)):
@@ -63,32 +66,29 @@ class StartLinesSystem(ExternalSystem):
         return self.description.start[replica_lines(self.description.start)[replica]]
 
     def programs_at(self, place: Place) -> Programs:
-        programs = self.programs_of_line(replica_lines(self.description.start)[place.replica], place.folder)
-        return replace(programs, record=super().programs_at(place).record, has_open_input=self.description.open_input)
+        """Return how to start a replica once the set-up is complete."""
+        index = latest_start_of(self.description.start, place.replica)
+        programs = self.programs_in_place_of(place.replica, self.description.start[index].run, place.folder)
+        return replace(programs, record=super().programs_at(place).record)
 
-    def programs_of_line(self, index: int, changes: Path) -> Programs:
-        """Return how to run a line. It gets no variable such as `$REPLICAS`, which its program might read."""
-        return programs_of_line(self.description.start, index, self.project, changes, self._line_variables())
+    def programs_of(self, command: list[str], changes: Path) -> Programs:
+        """Return how to run the command of a line. It gets no variable such as `$REPLICAS`, which its program might read."""
+        return line_programs(command, self.project, changes, self._line_variables())
 
-    def programs_of_step(self, index: int, places: Mapping[str, Place]) -> Programs:
-        """Return how to run a step: with the files of the replica that it names, or else with those of all steps."""
-        owner = self.description.start[index].files_of
-        return self.programs_of_line(index, places[owner].folder if owner else places["n1"].shared)
-
-    def programs_in_place_of(self, replica: str, script: str, changes: Path) -> Programs:
-        """Return how to run a script with the settings of a replica's line."""
-        index = replica_lines(self.description.start)[replica]
-        lines = [*self.description.start[:index], StartLine(run=script)]
-        programs = programs_of_line(lines, index, self.project, changes, self._line_variables())
-        return replace(programs, has_open_input=self.description.open_input)
+    def programs_in_place_of(self, replica: str, text: str, changes: Path) -> Programs:
+        """Return how to run a script in the shell with which a replica's line has begun."""
+        index = latest_start_of(self.description.start, replica)
+        command = LineScript(changes.parent, index).command(text, self.description.start[index].is_background)
+        return replace(self.programs_of(command, changes), has_open_input=self.description.open_input)
 
     def programs_after_start(self, place: Place) -> Programs:
         """Return how to run `after_each_start` for a replica, as if it were the last step."""
         ports = enumerate(self.line_of(place.replica).ports, 1)
         variables = [f"PORT{number if number > 1 else ''}={port}" for number, port in ports]
-        script = f"ME={place.replica} START={place.start} {' '.join(variables)}\n{self.description.after_each_start}"
-        lines = [*self.description.start, StartLine(run=script)]
-        return programs_of_line(lines, len(lines) - 1, self.project, place.shared, self._line_variables())
+        text = f"ME={place.replica} START={place.start} {' '.join(variables)}\n{self.description.after_each_start}"
+        return self.programs_of(
+            LineScript(place.folder.parent, len(self.description.start)).command(text), place.shared
+        )
 
     def _line_variables(self) -> dict[str, str]:
         name = self.description.env_file

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,12 +14,12 @@ from rashomon.harness.history.formats.text import open_text
 from rashomon.harness.pasted_text import DASH_PROBLEM, as_typed, has_typographic_dash, split_prompt, without_list_mark
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.description import PROGRAM_SUFFIXES
-from rashomon.harness.systems.start_lines.commands import commands_of, syntax_error_of
+from rashomon.harness.systems.start_lines.commands import commands_of, first_command_of, syntax_error_of
 from rashomon.harness.systems.start_lines.env_file import ENV_FILE, read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine
 
-_MAX_CHARACTERS = 100_000
-_MAX_COMMANDS = 60
+_MAX_CHARACTERS = 1_000_000
+_MAX_COMMANDS = 200
 _COMPOSE_SUFFIXES = (".yml", ".yaml", ".json")
 _DOCUMENT_SUFFIXES = (".md", ".markdown", ".rst", ".adoc", ".html")
 _PROCESS_NAME = re.compile(r"[\w.-]+:(?!//)\s*")
@@ -27,10 +27,10 @@ AFTER_EACH_START = "after each start"
 _LABEL = re.compile(rf"({AFTER_EACH_START}|restart +n\d+):\s*", re.IGNORECASE)
 _CONTINUATION = re.compile(r"\\[ \t]*$")
 _BACKGROUND = re.compile(r"(?<![&\\])\s*&$")
-_FINAL_CD = re.compile(r"""(?:&&|;)\s*(cd [^\s;&|()'"]+(?: *\|\| *exit *\d*)?)\s*(?:#.*)?$""")
-_JOB_COMMAND = re.compile(r"(?:wait|trap|disown)(?:\s|$)")
-_VARIABLE = re.compile(r"\$\{?(!(?!\w)|\w+)")
-_ID_ASSIGNMENT = re.compile(r"(?:export +)?(\w+)\+?=[^=;&\n]*\$!")
+_USE_OF_LAST_JOB = re.compile(r"[^&']*\$(?:!|\{!\})|\s*disown\b")
+_COMPUTED_ASSIGNMENT = re.compile(r"(?:export +)?\w+=.*[$`]", re.DOTALL)
+_CONSOLE_PROMPT = re.compile(r"[A-Za-z\d][\w.:@-]*(?: \[[^]]*\]+(?: \w+)?|\[\d+\])?(?:[=(*!-]{1,2}#|[=(*!-]{0,2}>) +\S")
+"""Matches a statement after a prompt such as `postgres=#`, `mysql>` or `127.0.0.1:6379>`."""
 _HEADING = re.compile(r"[A-Z][a-z]+(?: [\w#(),-]+)+:")
 """Matches a line such as `Terminal 2:`."""
 _OWN_PATH = re.compile(r"\$\{?(?:0|BASH_SOURCE)\b")
@@ -43,9 +43,14 @@ _MISSING_PROMPT = (
     "this line has no prompt, unlike the others: add one if it is a command, or delete the line if it is output"
 )
 
+CONSOLE_ADVICE = (
+    "give a client its statements as an argument or a here-document, as in `psql -c 'SELECT 1'`, and run a command as "
+    "another user with `runuser -u postgres -- COMMAND`"
+)
+
 
 class PastedLine(NamedTuple):
-    """A complete shell command, without its prompt, its process name and a final `&`."""
+    """A complete shell command, without its prompt and its process name."""
 
     number: int
     """The line of the file at which the command begins."""
@@ -72,42 +77,69 @@ def read_start_lines(path: Path) -> list[PastedLine]:
     """Return the commands of a file. Raises `BadInput`."""
     if path.suffix.lower() in _DOCUMENT_SUFFIXES or path.stem.lower() == "readme":
         raise BadInput(f"{path} is a document, and commands are not picked out of prose: {_ADVICE}")
-    texts = as_typed(_read_text(path)).split("\n")
-    # `>` also marks a quotation, a continued line, or the output of npm.
-    prompted = [command for prompt, command in map(split_prompt, map(str.strip, texts)) if prompt not in ("", ">")]
-    beginnings = {_beginning(command, words) for command in prompted for words in (1, 2)}
-    numbered = enumerate(texts, 1)
+    originals = _read_text(path).replace("\r\n", "\n").split("\n")
+    texts = list(map(as_typed, originals))
     lines: list[PastedLine] = []
-    named = 0
-    for number, text in numbered:
-        prompt, start = split_prompt(without_list_mark(text))
+    beginnings: set[tuple[str, ...]] | None = None
+    """The first words of the commands, if the file has prompts."""
+    if prompted := _prompted_commands(texts):
+        beginnings = {_beginning(command, words) for command in prompted for words in (1, 2)}
+    index = 0
+    while index < len(texts):
+        index += 1
+        location = f"{path}:{index}"
+        prompt, start = split_prompt(without_list_mark(texts[index - 1]))
         label = _LABEL.match(start)
-        if prompted and prompt in ("", ">") and not label:  # the output of the previous command
+        if _CONSOLE_PROMPT.match(start) and not prompt:
+            raise BadInput(f"{location}: this line was typed into a console, and not into the shell: {CONSOLE_ADVICE}")
+        if beginnings and prompt in ("", ">") and not label:  # the output of the previous command
             # A program's output may begin with its name, but there is no output before the first command.
             if start and not prompt and _beginning(start, words=2 if lines else 1) in beginnings:
-                raise BadInput(f"{path}:{number}: {_MISSING_PROMPT}")
+                raise BadInput(f"{location}: {_MISSING_PROMPT}")
             continue
         if not start or start.startswith(("#", _FENCE)) or _HEADING.fullmatch(start):
             continue
         name = label or _PROCESS_NAME.match(start)
-        command = _complete(f"{path}:{number}", start[name.end() :] if name else start, numbered)
+        command, further_lines = _complete(location, start[name.end() :] if name else start, originals[index:])
         if not command:
-            raise BadInput(f"{path}:{number}: `{start}` has no command: {_ADVICE}")
-        if has_typographic_dash(command):
-            raise BadInput(f"{path}:{number}: {DASH_PROBLEM}")
+            raise BadInput(f"{location}: `{start}` has no command: {_ADVICE}")
         if label:
-            lines.append(PastedLine(number, _BACKGROUND.sub("", command), label=" ".join(label[1].lower().split())))
-            continue
-        if name:
-            command = _with_port(command, named)
-            named += 1
-        lines += [PastedLine(number, part, bool(name)) for part in _split_final_cd(_BACKGROUND.sub("", command))]
+            lines.append(PastedLine(index, _BACKGROUND.sub("", command), label=" ".join(label[1].lower().split())))
+        elif name:
+            lines.append(PastedLine(index, _with_port(_BACKGROUND.sub("", command), lines), is_named=True))
+        else:
+            _append(lines, PastedLine(index, command))
         if len(lines) > _MAX_COMMANDS:
             raise BadInput(f"{path} has more than {_MAX_COMMANDS} commands: {_ADVICE}")
-    lines = list(_without_job_control(lines))
+        index += further_lines
     if all(line.label for line in lines):
         raise BadInput(f"{path} has no command: write one line for each replica, such as `./server --port 8001`")
     return _with_own_path(path, lines)
+
+
+def _prompted_commands(texts: Sequence[str]) -> list[str]:
+    """Return the commands that follow a prompt. In a script that bash accepts, a here-document has no prompts."""
+    prompts = [split_prompt(text.strip()) for text in texts]
+    # `>` also marks a quotation, a continued line, or the output of npm.
+    numbers = [number for number, (prompt, _) in enumerate(prompts) if prompt not in ("", ">")]
+    if numbers and syntax_error_of("\n".join(texts[: numbers[0]])) and not syntax_error_of("\n".join(texts)):
+        return []
+    return [prompts[number][1] for number in numbers]
+
+
+def _append(lines: list[PastedLine], line: PastedLine) -> None:
+    """Append a line, with other line breaks where that changes nothing in bash, but is needed with a shell for each line."""
+    if lines and not lines[-1].label and _USE_OF_LAST_JOB.match(line.command):  # `$!` cannot be set
+        lines[-1] = lines[-1]._replace(command=f"{lines[-1].command}\n{line.command}")
+        return
+    while _COMPUTED_ASSIGNMENT.match(line.command):  # a restart must not compute the value again
+        first = commands_of(line.command)[0].text
+        separator, rest = line.command[len(first) :][:1], line.command[len(first) + 1 :].strip()
+        if not (separator == ";" and rest and StartLine(run=first).is_shell_setting):
+            break
+        lines.append(line._replace(command=first))
+        line = line._replace(command=rest)
+    lines.append(line)
 
 
 def _beginning(command: str, words: int) -> tuple[str, ...]:
@@ -128,33 +160,12 @@ def env_file_of(lines: Sequence[PastedLine]) -> str:
     return ENV_FILE if any(line.is_named for line in lines) and Path(ENV_FILE).is_file() else ""
 
 
-def _with_port(command: str, index: int) -> str:
+def _with_port(command: str, earlier: Sequence[PastedLine]) -> str:
     """Set `$PORT` for a process of a Procfile. The first port may come from `.env`, whose values are never recorded."""
+    index = sum(line.is_named for line in earlier)
     if Path(ENV_FILE).is_file() and "PORT" in read_env_file(Path(ENV_FILE)):
         return f"export PORT=$((PORT + {_PORT_STEP * index})); {command}"
     return f"export PORT={_FIRST_PORT + _PORT_STEP * index}; {command}"
-
-
-def _without_job_control(lines: Sequence[PastedLine]) -> Iterator[PastedLine]:
-    """Leave out the lines with which a script keeps track of its servers. Every line has its own shell and process IDs."""
-    id_variables = {"!"}
-    for line in lines:
-        uses_ids = not id_variables.isdisjoint(_VARIABLE.findall(line.command))
-        id_variables.update(_ID_ASSIGNMENT.findall(line.command))
-        commands = [command.text.strip() for command in commands_of(line.command)]
-        if not all(_JOB_COMMAND.match(command) or (uses_ids and _is_bookkeeping(command)) for command in commands):
-            yield line
-
-
-def _is_bookkeeping(command: str) -> bool:
-    is_assignment = bool(_ID_ASSIGNMENT.match(command)) and StartLine(run=command).is_shell_setting
-    return is_assignment or command.startswith(("echo ", "printf ", "kill "))
-
-
-def _split_final_cd(command: str) -> list[str]:
-    """Split `mkdir build && cd build`, because a step cannot change the directory of the following lines."""
-    match = _FINAL_CD.search(command)
-    return [command[: match.start()].strip(), match[1]] if match else [command]
 
 
 def _read_text(path: Path) -> str:
@@ -168,21 +179,21 @@ def _read_text(path: Path) -> str:
     return text
 
 
-def _complete(location: str, command: str, following: Iterator[tuple[int, str]]) -> str:
-    """Append lines from `following` until the shell accepts the command, as a terminal does."""
-    first_problem = ""
-    while True:
-        if _CONTINUATION.search(command):
-            _, text = next(following, (0, ""))
-            start = _CONTINUATION.sub("", command)
-            rest = re.sub(r"^> ", " ", text)  # the prompt of a continued line
-            separator = " " if start[-1:].isspace() or rest[:1].isspace() else ""
-            command = start.rstrip() + separator + rest.strip()
-            continue
-        if not (problem := syntax_error_of(command)):
-            return command.strip()
-        first_problem = first_problem or last_line(problem.partition("\n")[0])
-        if (line := next(following, None)) is None:
-            reason = re.sub(r"^\w+: (line )?\d+: ", "", first_problem)
-            raise BadInput(f"{location}: this is not a shell command ({reason}): fix it, or fill in its placeholders")
-        command += f"\n{line[1]}"
+def _complete(location: str, command: str, following: Sequence[str]) -> tuple[str, int]:
+    """Append lines from `following` until bash would run the command. Returns it, and the number of those lines."""
+    used = 0
+    while _CONTINUATION.search(command) and not syntax_error_of(f"{command.rstrip()[:-1]} \\\n&& :"):
+        rest = re.sub(r"^> ", " ", as_typed("".join(following[used : used + 1])))  # the prompt of a continued line
+        start = _CONTINUATION.sub("", command)
+        separator = " " if start[-1:].isspace() or rest[:1].isspace() else ""
+        command = start.rstrip() + separator + rest.strip()
+        used += 1
+    if has_typographic_dash(command):
+        raise BadInput(f"{location}: {DASH_PROBLEM}")
+    # Here-documents and quoted text stay as they are, unless a word processor has replaced their closing quote.
+    for rest_of_file in (following[used:], map(as_typed, following[used:])):
+        complete = first_command_of("\n".join([command, *rest_of_file, ""]))
+        if not (problem := syntax_error_of(complete)):
+            return complete.strip(), used + complete.count("\n") - 1
+    reason = re.sub(r"^\w+: (line )?\d+: ", "", last_line(problem.partition("\n")[0]))
+    raise BadInput(f"{location}: this is not a shell command ({reason}): fix it, or fill in its placeholders")

@@ -1,6 +1,6 @@
 """The standard input of a line that is not yet known to be a replica or a step.
 
-A server with a console stops at the end of its input, whereas a step that asks a question waits for that end.
+A server with a console would stop at the end of its input. Any other line that waits for input expects the following lines.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from pathlib import Path
 
 from rashomon.harness.clusters import replica_processes
 from rashomon.harness.systems.place import Programs
-from rashomon.harness.systems.start_lines.lines import shell
 
 _READS_OF_INPUT = ("0 0x0 ", "63 0x0 ")
 """How `/proc/PID/syscall` begins during `read(0, ...)`, on x86-64 and on ARM64."""
@@ -29,7 +28,7 @@ class TrialInput:
         self._writer = self._path.open("r+b", buffering=0)
 
     def given_to(self, programs: Programs) -> Programs:
-        command = [shell(), "-c", 'exec "$@" < "$0"', str(self._path), *programs.commands["line"]]
+        command = ["bash", "-c", 'exec "$@" < "$0"', str(self._path), *programs.commands["line"]]
         return replace(programs, commands={"line": command})
 
     def is_awaited(self, pids: Sequence[int]) -> bool:
@@ -40,10 +39,6 @@ class TrialInput:
                 if is_reading and replica_processes.open_files(pid).get(0) == str(self._path):
                     return True
         return False
-
-    @property
-    def is_closed(self) -> bool:
-        return self._writer.closed
 
     def close(self) -> None:
         self._writer.close()

@@ -11,9 +11,7 @@ from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import replica_processes
-
-_AUTOMATIC_VARIABLES = ("_", "PWD", "OLDPWD", "SHLVL", "HOSTNAME", "GOTMPDIR", "LC_CTYPE")
-"""The variables that a shell or `executables/inside.py` sets."""
+from rashomon.harness.clusters.start_lines.servers import AUTOMATIC_VARIABLES
 
 
 class SeveralServers(ClusterError):
@@ -33,12 +31,12 @@ def line_of_server(pid: int, inherited: Mapping[str, str], base: Path | None) ->
     assignments = [
         f"{name}={shlex.quote(value)}"
         for name, value in sorted(replica_processes.environment_of(pid).items())
-        if value and value != inherited.get(name) and name.isidentifier() and name not in _AUTOMATIC_VARIABLES
+        if value and value != inherited.get(name) and name.isidentifier() and name not in AUTOMATIC_VARIABLES
     ]
     command = " ".join([*assignments, shlex.join(arguments)])
     directory = Path(replica_processes.directory_of(pid))
     if len(arguments) == 1 and " " in arguments[0] and not (directory / arguments[0]).exists():
-        program = shlex.quote(replica_processes.executable_of(pid))
+        program = shlex.quote(arguments[0].split()[0].rstrip(":"))  # the executable may have several names
         command = f"{program} <arguments>  # it has replaced them with the title {arguments[0].strip()!r}"
     if directory == base:
         return command

@@ -18,9 +18,10 @@ from inline_snapshot import snapshot
 from rashomon.cli.new_system.start_lines import setup_from_start_lines
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.clusters.start_lines import discovery
 from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.harness.systems.start_lines.procfile import read_start_lines
+from rashomon.start_files import discovery
+from rashomon.start_files import trial as trials
+from rashomon.start_files.procfile import read_start_lines
 from tests.support.external_systems import require_program
 from tests.support.ordinary_user import NOBODY, as_ordinary_user
 from tests.support.snapshots import wording
@@ -76,7 +77,7 @@ def test_a_directory_that_another_program_removes_is_no_data(project: Path, monk
     if " /var/lib/" not in Path("/proc/self/mounts").read_text():
         pytest.skip("needs a mount below /var/lib: only then does each directory there get its own overlay")
     with tempfile.TemporaryDirectory(dir="/var/lib") as other:
-        monkeypatch.setattr(discovery._Trial, "_reject_builds", lambda _: Path(other).rmdir())  # after the last start
+        monkeypatch.setattr(trials.Trial, "_reject_builds", lambda _: Path(other).rmdir())  # after the last start
         found = discover(project, f"mkdir {other}-empty", "./store 8001 one &")
     assert found.data_paths == [f"{other}-empty", "one"]
 
@@ -112,14 +113,12 @@ def test_output_that_goes_to_a_file_is_pointed_out(project: Path, capsys: pytest
     assert snapshot("The output in a.log, b.log is missing from the logs") in wording(capsys.readouterr().out)
 
 
-def test_a_step_that_needs_the_files_of_a_replica_gets_them(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(discovery, "_REPEAT_SECONDS", 0.0)
-    found = discover(project, "./store 8001 one", "./store 8002 two", "test -s two/pid")
-    assert [line.files_of for line in found.lines] == ["", "", "n2"]
+def test_a_step_sees_the_files_of_all_replicas(project: Path) -> None:
+    found = discover(project, "./store 8001 one", "./store 8002 two", "test -s one/pid -a -s two/pid")
+    assert [line.is_step for line in found.lines] == [False, False, True]
 
 
-def test_a_step_that_waits_for_a_slow_election_is_repeated(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(discovery, "_REPEAT_SECONDS", 0.0)
+def test_a_step_that_waits_for_a_slow_election_is_repeated(project: Path) -> None:
     step = f"test $(date +%s) -gt {time.time() + 5:.0f}"
     assert discover(project, "./store 8001 one", step).lines[-1].model_dump(exclude_defaults=True) == {"run": step}
 
@@ -130,13 +129,13 @@ def test_a_cd_that_fails_begins_in_a_new_terminal(project: Path) -> None:
 
 
 def test_a_high_port_is_fixed_if_it_recurs(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(discovery, "_IDLE_SECONDS", 0.5)
+    monkeypatch.setattr(trials, "_IDLE_SECONDS", 0.5)
     (project / "port").write_text("52345")
     assert discover(project, "./store $(cat port) data").lines[0].ports == [52345]
 
 
-def test_a_console_stays_open_and_a_question_is_quoted(project: Path) -> None:
-    lines = ["./store 8001 a & read -r command; kill $!", "echo Sure?; cat", "cat; ./store 8002 b"]
+def test_a_console_stays_open_and_the_output_of_a_step_is_quoted(project: Path) -> None:
+    lines = ["./store 8001 a & read -r command; kill $!", "echo Sure?", "./store 8002 b &"]
     found = discover(project, *lines)
     assert [line.ports for line in found.lines] == [[8001], [], [8002]]
     http = {"port": [8001, 8002], "operations": {"role": {"request": "GET /peer"}}}
@@ -147,7 +146,7 @@ def test_a_console_stays_open_and_a_question_is_quoted(project: Path) -> None:
         cluster.kill("n1")
         cluster.restart("n1")
         assert cluster.state("n1") == "up"
-        assert cluster.scripts.quote_steps() == snapshot("The step `echo Sure?; cat` printed: Sure?. ")
+        assert cluster.scripts.quote_steps() == snapshot("The step `echo Sure?` printed: Sure?. ")
 
 
 def test_the_servers_of_one_script_are_written_as_lines_that_work(project: Path) -> None:
@@ -198,7 +197,7 @@ def test_a_file_that_a_replica_needs_and_changes_is_named(project: Path) -> None
 def test_a_line_that_cannot_be_tested_is_named(
     project: Path, monkeypatch: pytest.MonkeyPatch, lines: list[str], message: str
 ) -> None:
-    monkeypatch.setattr(discovery, "_LINE_SECONDS", 5.0)
+    monkeypatch.setattr(trials, "LINE_SECONDS", 5.0)
     with pytest.raises(ClusterError) as error:
         discover(project, *lines)
     assert message in wording(str(error.value))
@@ -319,7 +318,7 @@ def test_exec_runs_in_the_private_files_of_a_replica(trial: Trial) -> None:
 def test_a_child_that_listens_while_its_replica_joins_is_no_second_server(
     project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(discovery, "_LINE_SECONDS", 5.0)
+    monkeypatch.setattr(trials, "LINE_SECONDS", 5.0)
     found = discover(project, "./store 8001 a", "timeout 6 ./store 8003 copy & exec ./store 8002 b")
     assert [line.ports for line in found.lines if line.ports] == [[8001], [8002, 8003]]
 

@@ -1,0 +1,12 @@
+"""Turns a file with start lines into the key `start` of a description, for `rashomon init`.
+
+procfile.py        splits the file into its commands, where bash would
+discovery.py       repeats the trial until it has nothing more to learn, and finds the data of earlier starts
+trial.py           runs the lines once, and finds out which are replicas, and on which ports they listen
+trial_input.py     the standard input of a line in that trial
+whole_clusters.py  proposes a line for each server that one script starts
+erlang.py          adds the lines for what Erlang nodes share: `epmd` and the cookie
+
+**A file does what it does in bash, or is rejected with its line.** The trial therefore observes what a line does, instead of
+reading its text. `harness/clusters/start_lines/` runs the lines in the same way later.
+"""
