@@ -59,6 +59,7 @@ STARTS: dict[str, dict[str, Any]] = {
         "start": [
             {"run": "server", "ports": [80], "restart": "server --join"},
             {"run": "join", "files_of": "n1"},
+            {"run": "kv --daemon", "starts": "n1", "background": True},
             {"run": "registry", "shared_ports": [90]},
         ],
         "data_paths": ["data"],

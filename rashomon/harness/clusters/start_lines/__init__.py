@@ -6,13 +6,11 @@ client_files.py    the private files of client commands, also with replicas that
 placeholders.py    finds the directories that a view copies, so that they can be renamed without root
 host.py            the replicas' processes
 order.py           starts the replicas and runs the steps, in the order of the lines
+steps.py           lets a step act on the running replicas, with `clusters/executables/neighbors.py`
 operator_steps.py  the step after each start, and restarts that are known to fail
 restart_lines.py   the line with which a replica restarts; `cleanups.py` finds the commands that it leaves out
+repeated_starts.py checks that a restart starts the same server
 servers.py         finds the process that listens, and whether a launcher has started it
-discovery.py       finds out by experiment which lines are replicas, and on which ports they listen
-trial_input.py     the standard input of a line in that experiment
-whole_clusters.py  proposes a line for each server that one script starts
-erlang.py          adds the lines for what Erlang nodes share: `epmd` and the cookie
 data_paths.py      finds the paths at which the lines keep their data
 
 Design decisions:
