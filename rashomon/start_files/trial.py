@@ -650,7 +650,7 @@ class Trial:
                 if self._children.state(replica) == "down":
                     self._learn_from_exit(replica)
                     raise self._error_after_exit(replica, pasted)
-            self._notices.report(lambda: f"trying `{shorten(redact(self.lines[-1].run), 60)}`")
+            self._notices.report(lambda: f"trying `{shorten(' '.join(redact(self.lines[-1].run).split()), 60)}`")
             return condition()
 
         return wait_until(is_met, seconds, poll_seconds=0.05)

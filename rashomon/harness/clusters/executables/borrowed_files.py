@@ -167,11 +167,15 @@ class BorrowedFiles:
     def push(self) -> list[str]:
         """Copy the step's own changes to the replicas. Returns the copies of files, as paths of this process."""
         entries = _scan(self._layer)
+        changed = {
+            path
+            for path, (version, inode) in entries.items()
+            if version not in (self._common.get(path), _WHITEOUT) and self.inode_by_path.get(path) != inode
+        } - self._directories
+        changed |= {str(parent) for path in changed for parent in Path(path).parents} & self._directories
         copies = []
-        for path, (version, inode) in entries.items():
-            is_borrowed = self.inode_by_path.get(path) == inode or path in self._directories
-            if is_borrowed or version in (self._common.get(path), _WHITEOUT):
-                continue
+        for path in sorted(changed):
+            version, _ = entries[path]
             with suppress(FileNotFoundError):  # the step has just removed it
                 for target in self._in_replicas(path):
                     _copy(self._layer + path, target, version)
