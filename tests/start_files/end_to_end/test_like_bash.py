@@ -188,7 +188,7 @@ def test_lines_that_stop_or_outlast_a_server_work_as_in_bash(tmp_path: Path, por
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("store start $(mktemp -d) 8001", r"1: .* a new directory .* DATA=\$\(mktemp -d\)"),
+        ("store start $(mktemp -d) 8001", r"1: .* a new directory .*DATA=\$\(mktemp -d\)"),
         ("up() { store serve a 8001 $RANDOM$RANDOM & }\nup", "2: .* other arguments at each start"),
         ("echo 'store start $(mktemp -d) 8001' > up.sh\nsh up.sh", "2: .* a new directory"),
         (
@@ -196,10 +196,10 @@ def test_lines_that_stop_or_outlast_a_server_work_as_in_bash(tmp_path: Path, por
             "2: .* reads .*/a/pid, which another replica has written",
         ),
         ("store start a 8001\nstore send a /append 1; store start b 8002", "2: .* uses the Unix socket"),
-        ("store start a 8001\nstore reload a; store start b 8002", "2: .* signals another replica"),
+        ("store start a 8001\nP=$(cat a/pid)\nkill -HUP $P; store start b 8002", "3: .* signals another replica"),
         ("store start a 8001\nstore stop a && store start a 8001 other", "2: .* start it on the next"),
         ("store start a 8001\nstore start b 8002\nstore stop a", "1: .* has stopped.* line 3"),
-        ("bash\nstore start a 8001", "1: .* waits for input.* runuser"),
+        ("bash\nstore start a 8001", "1: .* waits for input.*runuser"),
     ],
 )
 def test_a_line_that_would_differ_from_bash_is_rejected(tmp_path: Path, text: str, message: str) -> None:
