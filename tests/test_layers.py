@@ -17,7 +17,7 @@ from tests.support import ROOT
 from tests.support.structure import sources
 
 NAME = re.compile(r"(rashomon\.[a-z_.]+):[A-Za-z_]\w*")
-OPTIONAL_PARTS = ("rashomon.flows.", "rashomon.simulation.")
+OPTIONAL_PARTS = ("rashomon.flows.", "rashomon.simulation.", "rashomon.start_lines.")
 UPWARD_NAMES = {
     "rashomon.harness.extensions": OPTIONAL_PARTS,
     "rashomon.harness.workloads": ("rashomon.flows.workload", "rashomon.simulation.workloads."),

@@ -21,7 +21,6 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.restarts import MAX_STOP_SECONDS, Shutdown
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.clusters.start_lines.host import LineProcesses
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.death import first_error_of, last_line
@@ -32,6 +31,7 @@ from rashomon.harness.text import shorten
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 from rashomon.secrets.redact import redact
+from rashomon.start_lines.host import LineProcesses
 
 Fault = Literal["restart", "kill"]
 

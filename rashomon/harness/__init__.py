@@ -18,7 +18,7 @@ The packages are layers, so each of these features has a part in several of them
 
 - External systems are described in `systems/external.py`, `systems/http/` and `systems/command/`. Their clients run in
   `systems/executables/`, and `call_server/` gives them clock and disk faults.
-- Start lines are described in `systems/start_lines/`, and run by `clusters/start_lines/`.
+- Start lines are described in `systems/start_lines/`, and run by `rashomon/start_lines/`.
 - Crash points are defined in `crash_points.py` and `spec/trigger.py`, detected by `call_server/`, acted on by
   `engine/point_triggers.py`, and searched by `explore/real/point_search.py`.
 - A database is named by a URL (`database_url.py`, `systems/database.py`). `checkers/isolation/` checks its

@@ -1,6 +1,6 @@
-"""The only way from the harness to `rashomon.flows` and `rashomon.simulation`. It is private, and the set is fixed.
+"""The only way from the harness to the packages `flows`, `simulation` and `start_lines`. It is private, and the set is fixed.
 
-The harness imports neither package. A workload or a kind of cluster has an extension, which names each of its parts as
+The harness imports none of them. A workload or a kind of cluster has an extension, which names each of its parts as
 `module:Class`. A part is imported on first use, so a run of another kind needs none of that code. Each part implements an
 interface that stands in the package that calls it:
 
@@ -12,6 +12,7 @@ interface that stands in the package that calls it:
     ClusterExtension.rules      campaign.extension_rules.ClusterRules     defaults of a case, and needs of the machine
     ClusterExtension.steps      runs.simulated_steps.SimulatedSteps       the execution and the replay of a run
     ClusterExtension.system     systems.system.System                     the system, if only this kind of cluster runs it
+    START_LINES_CLUSTER         clusters.kinds.ClusterFactory             the cluster of a description with `start`
 
 An empty name means that the harness's own behavior applies. Data that both sides need belongs in the harness instead. The
 registries `WORKLOADS` and `CHECKERS` name the workloads and the checker of these packages in the same way.
@@ -55,6 +56,7 @@ SERVERS_EXTENSION = ClusterExtension(
     rules="rashomon.simulation.runs.rules:ServerRules",
     steps="rashomon.simulation.runs.servers:ServerRun",
 )
+START_LINES_CLUSTER = "rashomon.start_lines.cluster:create_cluster"
 
 _PARTS = Registry("part of Rashomon", {})
 

@@ -8,5 +8,5 @@ whole_clusters.py  proposes a line for each server that one script starts
 erlang.py          adds the lines for what Erlang nodes share: `epmd` and the cookie
 
 **A file does what it does in bash, or is rejected with its line.** The trial therefore observes what a line does, instead of
-reading its text. `harness/clusters/start_lines/` runs the lines in the same way later.
+reading its text. `rashomon/start_lines/` runs the lines in the same way later.
 """

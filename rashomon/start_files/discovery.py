@@ -13,13 +13,13 @@ from typing import NamedTuple
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import failed_starts
 from rashomon.harness.clusters.disks.files import name_in_project
-from rashomon.harness.clusters.start_lines.data_paths import paths_to_hide
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica
 from rashomon.harness.text import list_first
 from rashomon.start_files.procfile import PastedLine
-from rashomon.start_files.trial import LINE_SECONDS, Lessons, NewLesson, Trial
+from rashomon.start_files.trial import LINE_SECONDS, Lessons, LinesTrial, NewLesson
 from rashomon.start_files.whole_clusters import SeveralServers
+from rashomon.start_lines.data_paths import paths_to_hide
 
 _READY_FACTOR = 3
 """How much slower than in the trial a line may be in a run."""
@@ -48,9 +48,9 @@ def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discove
     notices = WaitNotices()
     lessons = Lessons()
 
-    def run_trial(hidden: Collection[Path]) -> Trial:
+    def run_trial(hidden: Collection[Path]) -> LinesTrial:
         while True:
-            trial = Trial(file, pasted, project, hidden, lessons)
+            trial = LinesTrial(file, pasted, project, hidden, lessons)
             with suppress(NewLesson):
                 trial.run(notices)
                 return trial

@@ -26,13 +26,7 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.executables.listening_ports import Listener
 from rashomon.harness.clusters.hosts.processes import Processes
-from rashomon.harness.clusters.start_lines.data_paths import ChangedPaths
-from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.order import RETRY_SECONDS
-from rashomon.harness.clusters.start_lines.repeated_starts import CHANGING_VALUE_ADVICE, OfflineStarts
-from rashomon.harness.clusters.start_lines.servers import ListeningProcess, find_server
-from rashomon.harness.clusters.start_lines.steps import HeldReplica, Neighbors, is_own_process
-from rashomon.harness.clusters.start_lines.views import STEPS
+from rashomon.harness.clusters.private_views.views import STEPS
 from rashomon.harness.clusters.waiting import WaitNotices, wait_until
 from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.client import Client
@@ -50,6 +44,12 @@ from rashomon.start_files import erlang
 from rashomon.start_files.procfile import CONSOLE_ADVICE, PastedLine, env_file_of
 from rashomon.start_files.trial_input import TrialInput
 from rashomon.start_files.whole_clusters import SeveralServers, has_listening_child, line_of_server
+from rashomon.start_lines.data_paths import ChangedPaths
+from rashomon.start_lines.network import SharedLocalhost
+from rashomon.start_lines.order import RETRY_SECONDS
+from rashomon.start_lines.repeated_starts import CHANGING_VALUE_ADVICE, OfflineStarts
+from rashomon.start_lines.servers import ListeningProcess, find_server
+from rashomon.start_lines.steps import HeldReplica, Neighbors, is_own_process
 
 LINE_SECONDS = 30.0
 """How long a line may take to listen or to end. This is the default of `ready_seconds`."""
@@ -126,7 +126,7 @@ class _UnknownSystem(System):
         raise NotImplementedError
 
 
-class Trial:
+class LinesTrial:
     """One start of all lines. Each line starts as the next replica, and gives that name back if it is a step."""
 
     def __init__(

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import replica_processes
-from rashomon.harness.clusters.start_lines.servers import AUTOMATIC_VARIABLES
+from rashomon.start_lines.servers import AUTOMATIC_VARIABLES
 
 
 class SeveralServers(ClusterError):

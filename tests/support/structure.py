@@ -20,7 +20,17 @@ from rashomon.node.protocols import PROTOCOLS
 from tests.support import ROOT
 
 MAX_LINES = 800
-HARNESS_AND_ABOVE = ("cli/", "examples/", "home/", "start_files/", "studies/", "flows/", "simulation/", "harness/")
+HARNESS_AND_ABOVE = (
+    "cli/",
+    "examples/",
+    "home/",
+    "start_files/",
+    "studies/",
+    "flows/",
+    "simulation/",
+    "start_lines/",
+    "harness/",
+)
 GENERIC_PACKAGES = (*HARNESS_AND_ABOVE, "faults/")
 SYSTEM_CLASSES = {"ExternalSystem", "BuiltinReplicas"}
 SYSTEM_FACTORIES = {"harness/systems/by_name.py", "harness/clusters/kinds.py"}

@@ -4,7 +4,7 @@
     local     built-in                     `hosts/processes.py`          `networks/namespaces.py`, or `proxies.py`
     local     a `System` class             `hosts/processes.py`          `networks/proxies.py`
     local     external, with `run`         `hosts/processes.py`          `networks/namespaces.py`
-    local     external, with `start`       `start_lines/host.py`         `start_lines/network.py`
+    local     external, with `start`       `rashomon/start_lines/`       the same
     local     external, with `compose`     `hosts/compose_services.py`   `networks/between_containers.py`
     local     external, with `addresses`   `hosts/running.py`            `networks/namespaces.py`, or `proxies.py`
     local     database URL                 `hosts/running.py`            the same, or `direct.py` for a socket or a file
@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from typing import cast
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
@@ -30,14 +31,11 @@ from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.clusters.networks.direct import DirectAccess
 from rashomon.harness.clusters.networks.namespaces import Namespaces, NamespacesToRunning
 from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
-from rashomon.harness.clusters.start_lines.client_files import give_clients_private_files
-from rashomon.harness.clusters.start_lines.host import LineProcesses
-from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.operator_steps import OperatedReplicas
+from rashomon.harness.clusters.private_views.client_files import give_clients_private_files
 from rashomon.harness.clusters.supervisor import Supervisor
+from rashomon.harness.extensions import START_LINES_CLUSTER, load_part
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.harness.systems.start_lines.lines import ports_by_replica
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.system import System
 
@@ -65,7 +63,7 @@ def _factory_for(kind: str, system: System) -> ClusterFactory:
         if system.is_attached:
             return running_behind_proxies if wire_process.why_no_namespaces() else running_replicas
         if isinstance(system, StartLinesSystem):
-            return start_lines
+            return cast(ClusterFactory, load_part(START_LINES_CLUSTER))
         return services if system.description.compose else processes_in_namespaces
     if CLUSTER_KINDS[kind].needs_docker:
         return containers
@@ -82,16 +80,6 @@ def processes_in_namespaces(replicas: int, system: System, detached: bool = Fals
     network = Namespaces(replica_names(replicas), children, None if isinstance(system, ExternalSystem) else _PORT)
     give_clients_private_files(network, children, system)
     return RealCluster(Processes(children, network.enter), network, system, replicas)
-
-
-def start_lines(replicas: int, system: System, detached: bool = False) -> RealCluster:
-    assert isinstance(system, StartLinesSystem)
-    description = system.description
-    children = Children(system, replicas, detached)
-    network = SharedLocalhost(ports_by_replica(description.start), children, system.project, description.data_paths)
-    give_clients_private_files(network, children, system, description.data_paths)
-    in_order = partial(OperatedReplicas, network=network)
-    return RealCluster(LineProcesses(children, network), network, system, replicas, replica_set=in_order)
 
 
 def services(replicas: int, system: System, detached: bool = False) -> RealCluster:

@@ -77,7 +77,7 @@ def test_a_directory_that_another_program_removes_is_no_data(project: Path, monk
     if " /var/lib/" not in Path("/proc/self/mounts").read_text():
         pytest.skip("needs a mount below /var/lib: only then does each directory there get its own overlay")
     with tempfile.TemporaryDirectory(dir="/var/lib") as other:
-        monkeypatch.setattr(trials.Trial, "_reject_builds", lambda _: Path(other).rmdir())  # after the last start
+        monkeypatch.setattr(trials.LinesTrial, "_reject_builds", lambda _: Path(other).rmdir())  # after the last start
         found = discover(project, f"mkdir {other}-empty", "./store 8001 one &")
     assert found.data_paths == [f"{other}-empty", "one"]
 

@@ -1,4 +1,4 @@
-"""Systems that start with the lines that their owner types, such as those of a Procfile. `clusters/start_lines/` runs them.
+"""Systems that start with the lines that their owner types, such as those of a Procfile. `rashomon/start_lines/` runs them.
 
 lines.py       the key `start` of a description
 scripts.py     the command of a line, which continues the shell of the earlier lines with `shell_state.sh`

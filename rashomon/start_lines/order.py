@@ -20,9 +20,6 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.replicas import ReplicaSet
-from rashomon.harness.clusters.start_lines.host import LineProcesses
-from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.steps import HeldReplica, Neighbors
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_lines, last_output_of
 from rashomon.harness.systems.place import Place
@@ -32,6 +29,9 @@ from rashomon.harness.systems.start_lines.system import StartLinesSystem, hint_f
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact
+from rashomon.start_lines.host import LineProcesses
+from rashomon.start_lines.network import SharedLocalhost
+from rashomon.start_lines.steps import HeldReplica, Neighbors
 
 RETRY_SECONDS = 0.5
 """The pause before a failed step is repeated. A step such as a join fails until the replicas before it are ready."""
@@ -50,7 +50,7 @@ class _Work(NamedTuple):
     cpu_seconds: float
 
 
-class _Start(NamedTuple):
+class _ServerStart(NamedTuple):
     script: LineScript
     began_at: float
 
@@ -72,7 +72,7 @@ class OrderedReplicas(ReplicaSet):
         self._work: dict[str, _Work] = {}
         self._held: dict[str, HeldReplica] = {}
         """The replicas as part of which later lines run."""
-        self._starting: dict[str, _Start] = {}
+        self._starting: dict[str, _ServerStart] = {}
         """The servers that the set-up has started, until they listen."""
 
     @property
@@ -230,7 +230,7 @@ class OrderedReplicas(ReplicaSet):
         if not line.starts:
             self._line_host.set_up_commands[replica] = held.command if held else self._first_command(line, script)
             self.start_first(replica)
-        self._starting[replica] = _Start(script, timing.monotonic())
+        self._starting[replica] = _ServerStart(script, timing.monotonic())
         if line.is_background:
             self._wait_for_start(replica, lambda: script.has_ended, "did not finish its line", "remove `background`")
 
@@ -300,7 +300,7 @@ class OrderedReplicas(ReplicaSet):
         self._held[replica].run(script, lines[index].run, saves_state=True)
         self._wait(lambda: script.has_ended or script.exit_code() is not None, self.ready_seconds)
         if script.has_ended and latest_start_of(lines, replica) < index:
-            self._starting[replica] = _Start(script, began_at)
+            self._starting[replica] = _ServerStart(script, began_at)
         output = last_output_of(self._line_host.children.end_of_log(replica, log_size), 3)
         return ScriptResult(0 if script.has_ended else script.exit_code(), output)
 

@@ -1,17 +1,17 @@
 """Runs start lines, which assume that they share one machine, as replicas that faults can separate.
 
-network.py         the shared `localhost`, with `clusters/executables/shared_localhost.py`
-views.py           the private files of each replica, with `clusters/executables/private_files.py`
-client_files.py    the private files of client commands, also with replicas that are no start lines
-placeholders.py    finds the directories that a view copies, so that they can be renamed without root
+cluster.py         puts the following parts together, when the harness needs such a cluster
+network.py         the shared `localhost`, with `harness/clusters/executables/shared_localhost.py`
 host.py            the replicas' processes
 order.py           starts the replicas and runs the steps, in the order of the lines
-steps.py           lets a step act on the running replicas, with `clusters/executables/neighbors.py`
+steps.py           lets a step act on the running replicas, with `executables/neighbors.py`
 operator_steps.py  the step after each start, and restarts that are known to fail
 restart_lines.py   the line with which a replica restarts; `cleanups.py` finds the commands that it leaves out
 repeated_starts.py checks that a restart starts the same server
 servers.py         finds the process that listens, and whether a launcher has started it
 data_paths.py      finds the paths at which the lines keep their data
+
+`harness/systems/start_lines/` has the description of the lines, and `harness/clusters/private_views/` their private files.
 
 Design decisions:
 

@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.harness.clusters.disks.survey import kind_of
-from rashomon.harness.clusters.start_lines.servers import ListeningProcess
 from rashomon.harness.systems.start_lines.commands import LineCommand
 from rashomon.harness.systems.start_lines.lines import StartLine
+from rashomon.start_lines.servers import ListeningProcess
 
 _CANARY = "rashomon-canary"
 """A file that no store knows. Only a clean-up removes it."""

@@ -11,16 +11,16 @@ from rashomon.harness.clusters import replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.hosts.processes import Processes
-from rashomon.harness.clusters.start_lines.data_paths import ChangedPaths
-from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.restart_lines import RestartLines
-from rashomon.harness.clusters.start_lines.views import STEPS
+from rashomon.harness.clusters.private_views.views import STEPS
 from rashomon.harness.systems.own_errors import PRIVATE_FILE_ERRORS
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import list_first
 from rashomon.secrets.redact import redact
+from rashomon.start_lines.data_paths import ChangedPaths
+from rashomon.start_lines.network import SharedLocalhost
+from rashomon.start_lines.restart_lines import RestartLines
 
 _MAX_LISTED = 5
 

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.disks.files import cache_directories
 from rashomon.harness.clusters.executables.private_files import COVERED, can_rename_directories, copy_permissions
-from rashomon.harness.clusters.start_lines.placeholders import empty_directories
+from rashomon.harness.clusters.private_views.placeholders import empty_directories
 from rashomon.harness.systems.death import last_line
 
 STEPS = "shared"

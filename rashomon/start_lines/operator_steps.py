@@ -12,13 +12,13 @@ from rashomon.faults.restarts import Shutdown
 from rashomon.faults.scripts import ScriptResult
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
-from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.order import RETRY_SECONDS, OrderedReplicas
 from rashomon.harness.clusters.waiting import POLL_SECONDS
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.start_lines.lines import RESTART_ADVICE
 from rashomon.harness.systems.system import System
+from rashomon.start_lines.network import SharedLocalhost
+from rashomon.start_lines.order import RETRY_SECONDS, OrderedReplicas
 
 
 class OperatedReplicas(OrderedReplicas):

@@ -17,13 +17,15 @@ from rashomon.harness import linux
 from rashomon.harness.clusters import replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.executables import executable_command
-from rashomon.harness.clusters.executables.borrowed_files import ReplicaView
 from rashomon.harness.clusters.executables.listening_ports import read_listeners
-from rashomon.harness.clusters.executables.neighbors import MAX_MESSAGE_BYTES
-from rashomon.harness.clusters.executables.stand_ins import ReplicaProcess
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.start_lines.scripts import LIBRARY, RUN_FILE, SHELL_DIRECTORY, LineScript
+from rashomon.start_lines.executables.borrowed_files import ReplicaView
+from rashomon.start_lines.executables.neighbors import MAX_MESSAGE_BYTES
+from rashomon.start_lines.executables.stand_ins import ReplicaProcess
 
+_EXECUTABLES = Path(__file__).resolve().with_name("executables")
+_NEIGHBORS = executable_command("neighbors", _EXECUTABLES)
 _ROOM_FOR_COMMAND_LINES = " " * 4096
 """A stand-in overwrites its own arguments with those of its process."""
 _HOLD = f"""set -m; exec 9<"$0"
@@ -34,9 +36,10 @@ set +m; wait $! 2>/dev/null"""
 
 
 def is_own_process(pid: int) -> bool:
-    """Return whether a process only wraps a line, so that it is none of the line's programs."""
+    """Return whether a process wraps a line or stands in for another process, so that it is none of the line's programs."""
     arguments = " ".join(replica_processes.arguments_of(pid))
-    return str(LIBRARY) in arguments or _HOLD in arguments or executable_command("neighbors")[-1] in arguments
+    is_stand_in = replica_processes.directory_of(pid) == str(_EXECUTABLES)
+    return is_stand_in or any(text in arguments for text in (str(LIBRARY), _HOLD, _NEIGHBORS[-1]))
 
 
 class Neighbors:
@@ -72,7 +75,7 @@ class Neighbors:
                 config["replicas"].append(self._view_of(replica))
                 config["processes"] += self._processes_of(replica)
         self._config.write_text(json.dumps(config), "ascii")
-        command = [*executable_command("neighbors"), str(self._config), _ROOM_FOR_COMMAND_LINES]
+        command = [*_NEIGHBORS, str(self._config), _ROOM_FOR_COMMAND_LINES]
         return replace(programs, commands={"line": command}, files=[self._lines_socket.fileno(), *self._descriptors])
 
     def serve(self) -> None:

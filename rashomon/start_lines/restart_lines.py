@@ -14,16 +14,16 @@ from pathlib import Path
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
-from rashomon.harness.clusters.start_lines import cleanups
-from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.repeated_starts import CHANGING_VALUE_ADVICE, OfflineStarts
-from rashomon.harness.clusters.start_lines.servers import ListeningProcess, find_server
 from rashomon.harness.systems.start_lines.commands import commands_of, without
 from rashomon.harness.systems.start_lines.lines import latest_start_of
 from rashomon.harness.systems.start_lines.scripts import LineScript
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact
+from rashomon.start_lines import cleanups
+from rashomon.start_lines.network import SharedLocalhost
+from rashomon.start_lines.repeated_starts import CHANGING_VALUE_ADVICE, OfflineStarts
+from rashomon.start_lines.servers import ListeningProcess, find_server
 
 
 class RestartLines:

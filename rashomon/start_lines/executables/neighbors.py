@@ -35,7 +35,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING or __package__:
-    from rashomon.harness.clusters.executables import borrowed_files, stand_ins
+    from rashomon.start_lines.executables import borrowed_files, stand_ins
 else:
     import borrowed_files
     import stand_ins
@@ -116,7 +116,7 @@ class _ReadWatch:
         return paths
 
 
-class _Step:
+class _SharingStep:
     def __init__(self, config: dict[str, Any], notes: Path) -> None:
         self._calls = _CALLS_BY_MACHINE[os.uname().machine]
         self._request = Path(config["detach"])
@@ -225,5 +225,5 @@ class _Step:
 
 def main() -> None:
     config = Path(sys.argv[1])
-    code = _Step(json.loads(config.read_bytes()), config.parent).run()
+    code = _SharingStep(json.loads(config.read_bytes()), config.parent).run()
     sys.exit(code if code >= 0 else 128 - code)

@@ -13,7 +13,7 @@ from pathlib import Path
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.networks.namespaces import Namespaces
-from rashomon.harness.clusters.start_lines.views import PrivateViews
+from rashomon.harness.clusters.private_views.views import PrivateViews
 from rashomon.harness.systems.executables.command_launcher import SHARED_DIRECTORY
 from rashomon.harness.systems.place import ProgramEnded
 from rashomon.harness.systems.system import System

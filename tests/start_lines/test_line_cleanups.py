@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.clusters.start_lines.cleanups import Experiments, ExperimentView, may_clean_up
-from rashomon.harness.clusters.start_lines.placeholders import empty_directories
-from rashomon.harness.clusters.start_lines.servers import ListeningProcess
+from rashomon.harness.clusters.private_views.placeholders import empty_directories
 from rashomon.harness.systems.start_lines.commands import LineCommand, commands_of
+from rashomon.start_lines.cleanups import Experiments, ExperimentView, may_clean_up
+from rashomon.start_lines.servers import ListeningProcess
 
 RECORDS = "key=1,key=2,key=3"
 CONTENT_BY_FILE = {

@@ -38,7 +38,7 @@ class ReplicaView(NamedTuple):
     is_listening: bool
 
 
-class Version(NamedTuple):
+class EntryVersion(NamedTuple):
     """The state of an entry of a layer. Copies have the same version."""
 
     mode: int
@@ -48,11 +48,11 @@ class Version(NamedTuple):
     modified_ns: int = 0
 
 
-_WHITEOUT = Version(stat.S_IFCHR)
+_WHITEOUT = EntryVersion(stat.S_IFCHR)
 """The entry with which an overlay hides a real file."""
 
 
-def _scan(layer: str) -> dict[str, tuple[Version, int]]:
+def _scan(layer: str) -> dict[str, tuple[EntryVersion, int]]:
     """Return the version and the inode of each entry, by the path at which programs see it. Parents come first."""
     entries = {}
     directories = [""]
@@ -72,12 +72,12 @@ def _scan(layer: str) -> dict[str, tuple[Version, int]]:
     return entries
 
 
-def _version_of(status: os.stat_result) -> Version:
+def _version_of(status: os.stat_result) -> EntryVersion:
     if stat.S_ISCHR(status.st_mode):
         return _WHITEOUT
     if stat.S_ISDIR(status.st_mode):
-        return Version(status.st_mode, status.st_uid, status.st_gid)
-    return Version(status.st_mode, status.st_uid, status.st_gid, status.st_size, status.st_mtime_ns)
+        return EntryVersion(status.st_mode, status.st_uid, status.st_gid)
+    return EntryVersion(status.st_mode, status.st_uid, status.st_gid, status.st_size, status.st_mtime_ns)
 
 
 class BorrowedFiles:
@@ -96,15 +96,15 @@ class BorrowedFiles:
         """The directories of replicas that were created in the step's view."""
         self._originals: dict[str, Path | None] = {}
         """For each path that a pull has changed, the file that the step's layer had there."""
-        self._sender_by_copy: dict[tuple[str, Version], str] = {}
+        self._sender_by_copy: dict[tuple[str, EntryVersion], str] = {}
         """The layer from which each copy was pushed. In a trial, that may have turned out to be a replica's."""
         with suppress(FileNotFoundError):
             records = map(json.loads, (notes / "pushed").read_text("ascii").splitlines())
-            self._sender_by_copy = {(path, Version(*version)): sender for sender, path, version in records}
+            self._sender_by_copy = {(path, EntryVersion(*version)): sender for sender, path, version in records}
 
     def pull(self) -> None:
         """Show the current files of the replicas in the step's view."""
-        wanted: dict[str, tuple[ReplicaView, Version, int]] = {}
+        wanted: dict[str, tuple[ReplicaView, EntryVersion, int]] = {}
         removed: set[str] = set()
         for replica in self._replicas:
             entries = _scan(replica.layer)
@@ -130,13 +130,13 @@ class BorrowedFiles:
                 elif self.inode_by_path.get(path) != inode:
                     self._borrow_file(path, replica, version, inode)
 
-    def _borrow_directory(self, path: str, version: Version) -> None:
+    def _borrow_directory(self, path: str, version: EntryVersion) -> None:
         if path not in self._directories and not os.path.lexists(path):
             Path(path).mkdir()
             self._directories.add(path)
             _set_permissions(path, version)
 
-    def _borrow_file(self, path: str, replica: ReplicaView, version: Version, inode: int) -> None:
+    def _borrow_file(self, path: str, replica: ReplicaView, version: EntryVersion, inode: int) -> None:
         self._set_aside(path)
         self._link(Path(replica.layer + path), path)
         self.inode_by_path[path] = inode
@@ -198,7 +198,7 @@ class BorrowedFiles:
     def _in_replicas(self, path: str) -> list[str]:
         return [f"/proc/self/fd/{replica.root}{path}" for replica in self._replicas]
 
-    def _record(self, path: str, version: Version | None) -> None:
+    def _record(self, path: str, version: EntryVersion | None) -> None:
         """Note that a path now has the step's own version everywhere."""
         self.inode_by_path.pop(path, None)
         self._originals.pop(path, None)
@@ -226,7 +226,7 @@ class BorrowedFiles:
                 Path(directory).rmdir()
 
 
-def _copy(source: str, target: str, version: Version) -> None:
+def _copy(source: str, target: str, version: EntryVersion) -> None:
     """Copy an entry. A file is overwritten in place, since a server may have it open."""
     if stat.S_ISDIR(version.mode):
         with suppress(FileExistsError):
@@ -241,7 +241,7 @@ def _copy(source: str, target: str, version: Version) -> None:
     _set_permissions(target, version)
 
 
-def _set_permissions(path: str, version: Version) -> None:
+def _set_permissions(path: str, version: EntryVersion) -> None:
     with suppress(OSError):  # without root, a real directory may belong to another user
         os.chown(path, version.owner, version.group, follow_symlinks=False)
         if not stat.S_ISLNK(version.mode):

@@ -71,6 +71,7 @@ class StandIns:
 
 def _stand_in(process: ReplicaProcess, report_input: int) -> NoReturn:
     try:
+        os.chdir(Path(__file__).parent)  # the harness recognizes a stand-in by this
         Path("/proc/self/comm").write_bytes(os.fsencode(process.name))
         start, end = map(int, Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()[45:47])
         ctypes.memmove(

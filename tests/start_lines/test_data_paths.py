@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from rashomon.harness.clusters.start_lines.data_paths import ChangedPaths, paths_to_hide
+from rashomon.start_lines.data_paths import ChangedPaths, paths_to_hide
 
 
 def create(directory: Path, *names: str) -> None:

@@ -18,12 +18,12 @@ from rashomon.harness.clusters import replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.executables.listening_ports import read_listeners
 from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY
-from rashomon.harness.clusters.start_lines.network import SharedLocalhost
-from rashomon.harness.clusters.start_lines.servers import ListeningProcess, find_server
-from rashomon.harness.clusters.start_lines.views import STEPS
+from rashomon.harness.clusters.private_views.views import STEPS
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.start_lines.scripts import LineScript
+from rashomon.start_lines.network import SharedLocalhost
+from rashomon.start_lines.servers import ListeningProcess, find_server
 
 CHANGING_VALUE_ADVICE = (
     "set that value on a line of its own before this one, such as `DATA=$(mktemp -d)`, and use `$DATA` here"

@@ -18,9 +18,9 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.clusters import replicas
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.clusters.start_lines import order
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.start_lines import order
 from tests.support.start_lines import describe_operated_store
 from tests.support.wired import require_networks
 
