@@ -169,7 +169,7 @@ def check_command(
                 source,
                 chosen_model,
                 format=format,
-                initial=initial_value,
+                initial=None if gaps else initial_value,
                 limits=limits,
                 linearization=linearization,
                 nil_is_unknown=nil_is_unknown,
