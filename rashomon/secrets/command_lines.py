@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from bisect import bisect
 from collections.abc import Iterator, Sequence
 from pathlib import PurePath
 
@@ -17,6 +18,7 @@ _IN_QUOTES = re.compile(r"""\[?(?:'([^']*)'|"((?:\\.|[^"\\])*)"|\\"(.*)\\")[,\]]
 _OPTION = re.compile(r"--?([A-Za-z][\w.-]+)(?:=(.*))?", re.DOTALL)
 _SHORT_OPTION = re.compile(r"-([pPawW])=?(.*)", re.DOTALL)
 _USER_OPTION = re.compile(r"-[uU]|--user")
+_SWITCHES_AND_USER = re.compile(r"-[fikLsSv]*u|--user")
 _LOGIN = re.compile(r"(?:-u|--user=)?[\w.@-]+:(?!//|\d{2,5}(?:[/,]|$))(.+)")
 """Matches `user:password`, but no address, which another program may take after `-u`."""
 
@@ -27,14 +29,15 @@ _LETTERS_BY_PROGRAM = {
     re.compile(r"sqlcmd|mosquitto_\w+"): "P",
     re.compile(r"ldap\w+"): "w",
     re.compile(r"mkdir|mktemp|cp|rsync|install|tee|ls|grep|wait|set|read|test|\[+"): "",
-    re.compile(r"curl|cargo|mvn|gradle|compose|docker-compose"): "",
+    re.compile(r"curl|cargo|mvn|gradle|compose|docker-compose|npx|dotnet"): "",
+    re.compile(r"sysctl|pgrep|pkill|ps|which|type|unshare|nc|ssh|tmux|nginx|haproxy|memcached|rabbitmqctl"): "",
 }  # fmt: skip
 """The options of one letter that take a password. Other programs use the same letters for ports, paths and switches."""
 _PROMPTING_PROGRAM = re.compile(r"mysql\w*|mariadb.*|psql|pg_\w+|create(db|user)")
 """Matches the programs that ask for the password if none is attached to the option."""
 _OTHER_VALUE = re.compile(
-    r"\d{1,5}|[-$<{].*|.*/.*|\S*:(\d{2,5}\b|[${]).*|[\d.]+\.\d+|[a-z_]+=\w+|\d+[a-z]{1,2}|[a-z\d-]+(\.[a-z]+)+|.*\s.*"
-    r"|(node|server|replica|peer|data|db|n)[-_]?\d+",
+    r"\d{1,5}|[-$<{].*|.*/.*|\S*:(\d{2,5}\b|[${]).*|[\d.]+\.\d+|[a-z_.]+=\w+|\w+::\w+|\d+[a-z]{1,2}|[a-z\d-]+(\.[a-z]+)+|.*\s.*"
+    r"|(node|server|replica(set)?|peer|worker|data|db|raft|wal|n)s?[-_]?[a-z]?\d+",
     re.DOTALL,
 )
 """Matches a port, an option, a placeholder, a path, an address, a setting, a duration or the name of a replica."""
@@ -50,25 +53,34 @@ _SETTING = re.compile(
 )
 """Matches the name in a line of a configuration, such as `requirepass VALUE`."""
 _ECHO = rf"\b(?:echo|printf)(?: -n| '%s(?:\\n)?')? +{_ARGUMENT}"
+_SECRET_FILE = r"(?!\S{0,200}\.log\b)\S{0,200}(?i:passw|pass\b|pw|secret|token|keyfile|cookie)[^\s;&|<]{0,200}"
 _FILE_OPTION = re.compile(r"(?:pw|password-?)file[= ]([\w./$-]+)")
 _STATEMENTS = [
     re.compile(pattern, re.MULTILINE)
     for pattern in (
-        rf"(?i:\bauth-pass|\b(?:add_user|change_password))[ \t]+\S+[ \t]+{_ARGUMENT}",
+        rf"(?i:\bsentinel auth-pass|\b(?:add_user|change_password|AUTH2))[ \t]+\S+[ \t]+{_ARGUMENT}",
+        rf"(?i:\bsentinel (?:set \S+ auth-pass|sentinel-pass)|\bset-initial-password)[ \t]+{_ARGUMENT}",
+        rf"\b(?:mc alias set \S+|htpasswd -\w*b\w*) \S+ \S+ {_ARGUMENT}",
         rf"""(?:(?<![\w-])AUTH|-cli .{{1,200}} auth)[ \t]+(?:[^\s"']+[ \t]+)??{_ARGUMENT}{_END}""",
         rf"\b(?:vault|bao) (?:login|operator unseal|token create.{{0,200}} -id)[ =]{_ARGUMENT}",
         rf"(?:\b(?:mysql|mariadb-)admin .{{0,200}} password|\bWITH PASSWORD(?! NULL)|password-stdin *<<<) +{_ARGUMENT}",
         r"""\b(?:requirepass|masterauth) ([^\s/"'.]+)/""",  # within a command of sed
         r""""\w+" "([^"]+)"' *>+ *\S{0,200}userlist""",
-        rf"\buser add [\w.-]+:{_ARGUMENT}",
+        rf"""(?:\buser add |\baddauth digest |_USER=["']?)[A-Za-z][\w.-]*:{_ARGUMENT}""",
         r"""(?i:\b(?:set)?user) \S+ (?:\S+ ){0,4}?on (?:\S+ ){0,8}?["'\\]?>([^\s"'>]+)""",
         rf"(?i:\b(?:auth|login|changeUserPassword))\([^(),]{{0,200}}, *{QUOTED}\)",
-        _ECHO + r"(?= *(?:>>? *\S{0,200}|\|.{0,200})(?i:passw|pass\b|pw|secret|token|keyfile|cookie))",
+        rf"{_ECHO}(?= *(?:>>? *|\| *(?:sudo )?tee (?:-a )?){_SECRET_FILE})",
+        _ECHO + r"(?= *\|(?!\|| *(?:grep|tee)\b)[^;&\n]{0,200}(?i:passw|pass\b|secret|token|user add))",
+        rf"(?:> *|\btee ){_SECRET_FILE} *<<< *{_ARGUMENT}",
+        rf"> *{_SECRET_FILE} *<<-? *\S+\n\t*([^\s=:]+)\n\t*\w+$",
         rf"(?:pw|password-?)file[= ]<\((?:echo|printf) +{_ARGUMENT}",
         r"""(?<![^\s"'])[\w.*-]+:(?:\d+|\*):[\w*-]+:[\w*-]+:([^\s"']+)""",  # a line of .pgpass
         r"""(?:[?&]key=|(?<!\S)--key[ =])["']?([\w+=-]{8,})(?![^\s&"'])""",
     )
 ]  # fmt: skip
+_ASSIGNMENT = re.compile(r"(?<![\w$-])(\w+)=|\$\{(\w+):?[-=]")
+_FUNCTION = re.compile(r"(?<![\w-])([\w-]+) *\(\)\s*\{|\bfunction +([\w-]+)")
+_PARAMETER = re.compile(r"\$\{?([1-9])\}?")
 _MAX_DEPTH = 3
 
 
@@ -84,17 +96,39 @@ def places_in_script(script: str) -> list[SecretPlace]:
     for file in set(_FILE_OPTION.findall(code)):
         places += places_of(re.compile(rf"{_ECHO}(?= *> *{re.escape(file)}\b)"), code, "password")
     places = [place._replace(value=place.value.removesuffix("\\n")) for place in places]
-    followed: set[str] = set()
+    return _innermost(_with_sources(places, script))
+
+
+def _with_sources(places: list[SecretPlace], script: str) -> list[SecretPlace]:
+    """Add the places from which the variables and the parameters of functions in these places get their values."""
+    positions_by_variable: dict[str, list[int]] = {}
+    for assignment in _ASSIGNMENT.finditer(script):
+        variable = assignment[1] or assignment[2]
+        positions_by_variable.setdefault(variable, []).append(assignment.end())
+        if assignment[2] and is_secret_name(variable) and (reference := VARIABLE.match(script, assignment.start())):
+            places.append(SecretPlace(reference.start(), reference[0], variable))
+    functions = list(_FUNCTION.finditer(script))
+    followed: set[tuple[int, str]] = set()
     for place in places:  # the list grows
-        if not (reference := VARIABLE.fullmatch(place.value)):
-            continue
-        if reference["default"]:
-            places.append(SecretPlace(place.start + reference.start("default"), reference["default"], place.name))
-        if (variable := reference[1] or reference[2]) not in followed:
-            followed.add(variable)
-            assignments = re.finditer(rf"(?<![\w$-]){variable}=|\$\{{{variable}:?[-=]", script)
-            places += filter(None, (value_at(script, match.end(), place.name) for match in assignments))
-    return _innermost(places)
+        if parameter := _PARAMETER.fullmatch(place.value):
+            count = bisect(functions, place.start, key=re.Match.start)
+            if count and (count, parameter[1]) not in followed:
+                followed.add((count, parameter[1]))
+                function = functions[count - 1]
+                places += _arguments(script, function[1] or function[2], int(parameter[1]), place.name)
+        elif reference := VARIABLE.fullmatch(place.value):
+            if reference["default"]:
+                places.append(SecretPlace(place.start + reference.start("default"), reference["default"], place.name))
+            positions = positions_by_variable.pop(reference[1] or reference[2], ())
+            places += filter(None, (value_at(script, position, place.name) for position in positions))
+    return places
+
+
+def _arguments(script: str, function: str, number: int, name: str) -> Iterator[SecretPlace]:
+    """Yield the argument with this number in each call of a function."""
+    earlier = rf"""(?:(?:'[^']*'|"[^"]*"|[^\s"';|&])++[ \t]+){{{number - 1}}}"""
+    call = rf"(?:^|[;&|{{]|\b(?:do|then|else) )[ \t]*{function}[ \t]+(?!\(){earlier}{_ARGUMENT}"
+    return places_of(re.compile(call, re.MULTILINE), script, name)
 
 
 def _is_setting(match: re.Match[str]) -> bool:
@@ -161,8 +195,9 @@ def places_in_arguments(words: Sequence[str]) -> Iterator[tuple[int, SecretPlace
                 yield index, SecretPlace(option.start(2), option[2], option[1])
             elif has_operand and option[2] is None and not prompts:
                 yield index + 1, SecretPlace(0, following, option[1])
-        elif _USER_OPTION.match(word) and not {"docker", "podman", "chown"}.intersection(words[:index]):
-            offset = int(word in ("-u", "--user"))
+        elif (offset := int(bool(_SWITCHES_AND_USER.fullmatch(word)))) or _USER_OPTION.match(word):
+            if {"docker", "podman", "chown"}.intersection(words[:index]):
+                continue
             if login := _LOGIN.fullmatch(following if offset else word):
                 yield index + offset, SecretPlace(login.start(1), login[1], "password")
 
@@ -178,7 +213,7 @@ def _known_program(words: Sequence[str]) -> tuple[int, str, str | None]:
         name = PurePath(word).name.removesuffix(".exe")
         is_argument = index > 0 and (words[index - 1] in ("-u", "--user") or words[0].startswith("./"))
         for programs, letters in () if is_argument else _LETTERS_BY_PROGRAM.items():
-            if programs.fullmatch(name) and not (name in ("set", "read", "test", "ls") and index > 0):
+            if programs.fullmatch(name) and not (name in ("set", "read", "test", "ls", "type") and index > 0):
                 return index, name, letters
     return 0, "", None
 

@@ -17,7 +17,9 @@ MIN_SECRET_LENGTH = 6
 """A shorter secret is hidden only as a whole word, because other words and numbers contain it by chance."""
 _MIN_WORD_LENGTH = 3
 """A shorter secret is hidden only in its place."""
-_MAY_MARK_PASSWORD = re.compile(r"(?i)pass|pw|auth|secret|token|identified|[@>]|:\*:|\s-[apuw]")
+_MAY_MARK_PASSWORD = re.compile(
+    r"(?i)pass|pw|auth|secret|token|identified|user(list| add)|:[^\s:@]*@|>\S|:\*:|\s-[apuw]"
+)
 """Saves the parsing of most lines of a log, which may all have a password such as `postgres` as a name."""
 
 

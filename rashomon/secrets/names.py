@@ -5,38 +5,44 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
-NAME_PART = r"pass|phrase|pw|pin|secret|token|cred|auth|cookie|jwt|hmac|salt|psk|sig|community|encrypt|key"
+NAME_PART = r"pass|phrase|pw|pin|secret|token|cred|auth|cookie|jwt|hmac|salt|psk|sig|community|encrypt|key|bearer"
 """Every secret name contains one of these, so a text without them need not be searched for names."""
 VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{(\w+)(?::?\?[^}]*|:?[-=](?P<default>[^}]*))?\})")
 
 _WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
-_PASSWORD = re.compile(r"passw|passcode|phrase$|(?<!by)(?<!com)(?<!proxy_)pass$|_pass_|pwd(_|$)|(^|_)(pw|pin)$")
+_PASSWORD = re.compile(r"passw|passcode|phrase$|(?<!by)(?<!com)(?<!proxy_)pass$|_pass_|pwd(_|$)|pw$|(^|_)pin$")
+_ENDS_WITH_PASSWORD = re.compile(r"(pass[a-z]*|phrase|pwd?|pin)$")
+"""Tells a password of digits from a number such as `password_history`."""
 _OTHER_SECRET = re.compile(
-    r"secret|token|credential|(auth|authorization|cookie)$|(^|_)(creds|jwt|hmac|salt|psk|sig|signature|community|encrypt)$"
+    r"secret|token(?!iz)|credential|(auth|authorization|cookie|bearer)$"
+    r"|(^|_)(creds|jwt|hmac|salt|psk|sig|signature|community|encrypt)$"
     r"|(api|access|master|private|shared|admin|licen[cs]e|encryption|signing|auth)_?key$"
 )
 _ANY_KEY = re.compile(r"(KEY|[a-z]Key|\w[_.-]key)$")
 _ABOUT_A_SECRET = re.compile(
-    r"(file|path|dir)$|^(no|skip|ask|allow|use|enable|disable|max|min|num)_|^secrets$|initial_cluster_token$"
+    r"(file|path|dir)$|^(no|skip|ask|allow|use|enable|disable|max|min|num)_|^secrets$|initial_(cluster_)?token$"
     r"|_(method|mode|type|plugin|encryption|policy|ttl|timeout|seconds|length|size|count|limit|enabled|required|name|header"
-    r"|variables?|env|stdin|command|prompt)$"
+    r"|variables?|env|stdin|command|prompt|store|backend|provider|bucket|algorithm|format|keyspace)$"
     r"|(^|_)(primary|foreign|sort|partition|routing|cache|lock|meta|public|idempotency|shard|start|end)_key$"
 )
 """Matches the name of a setting that only resembles that of a secret, such as `password_file` or `no-password`."""
 _SECRET_FIELD = re.compile(r"passw|passphrase|secret|token|credential|(key|_pwd)$", re.IGNORECASE)
 
 _NO_VALUE = re.compile(
-    r"(?i:true|false|yes|no|on|off|null|none|nil|enabled|disabled|required|optional|localhost)"
-    r"|trust|reject|peer|ident|md5|scram-sha-256|simple|basic|jwt(,.*)?|(mysql_native|caching_sha2|sha256)_password|access_token"
+    r"(?i:true|false|yes|no|on|off|null|none|nil|enabled|disabled|required|optional|localhost|always|never)"
+    r"|cert|mtls|anonymous|(SIG)?(TERM|INT|KILL|QUIT|HUP)|(?i:text|integer|(big)?int|uuid|bytea|(var)?char(\(\d+\)?)?),?"
+    r"|trust|reject|peer|ident|md5|scram-sha-256|simple|(?i:basic|bearer|apikey)|jwt(,.*)?|(mysql_native|caching_sha2|sha256)_password|access_token"
     r"|127\.0\.0\.1|0\.0\.0\.0|\W*|\*{3}.*|%s|\{[\w.]+\}?|<[\w -]+>|\$\d|(\$[({]|`).*"
     r"|(\.{0,2}|~|\$\w+)/[a-z\d_./-]*|\S+\.(key|pem|crt|txt|json|conf)|\w+://[^@]*|\S+:\d+:\d+",
     re.DOTALL,
 )
 """Matches a switch, a method of authentication, a placeholder, an expression, a path, an address or a position in a file."""
+_PATH_OF_KEY = re.compile(r"[\w./~$-]*/[a-z][a-z\d_.-]*")
 _ORDINARY_WORD = re.compile(
     r"postgres(ql)?|mysql|mariadb|redis|mongo(db)?|root|admin|user|guest|test|example|default|pass(word)?|token|app|dev"
     r"|repl|replica(tion|tor)?|primary|standby|master|leader|follower|majority|cluster|server|data(base)?|local|production|profile"
-    r"|get|put|set|read|write|delete|(re)?start|stop|reload|promote|status",
+    r"|get|put|set|read|write|delete|(re)?start|stop|reload|promote|status"
+    r"|for|while|until|done|then|else|elif|case|esac|function",
     re.IGNORECASE,
 )
 
@@ -69,8 +75,8 @@ def can_be_secret(value: str, name: str = "password") -> bool:
     if _NO_VALUE.fullmatch(value) or VARIABLE.fullmatch(value.strip("\"'\\")):
         return False
     if re.fullmatch(r"-?\d{1,5}(\.\d+)?", value):
-        return is_password_name(name) and len(value) >= 3
-    return len(value) >= 6 or not is_any_key_name(name)
+        return is_password_name(name) and len(value) >= 3 and _ENDS_WITH_PASSWORD.search(_words(name)) is not None
+    return not (is_any_key_name(name) and (len(value) < 6 or _PATH_OF_KEY.fullmatch(value)))
 
 
 def is_ordinary_word(word: str) -> bool:

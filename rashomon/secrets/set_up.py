@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 import yaml
 
@@ -154,10 +155,11 @@ def _learn(places: Iterable[SecretPlace], text: str) -> None:
     for place in places:
         value = re.sub(r"^(Bearer|Basic) ", "", place.value).strip()
         candidates = [value, value.replace("$$", "$"), re.sub(r"\\(\W)", r"\1", value), *value.splitlines()]
+        candidates.append(unquote(value))
         if reference := VARIABLE.fullmatch(value):
             learn_variable_names([reference[1] or reference[2]] if not is_any_key_name(place.name) else [])
             candidates = [reference["default"] or ""]
-        elif login := re.fullmatch(r"\w+:(?!//)(\S+)", value):
+        elif login := re.fullmatch(r"(?:\w+:(?![/:])|neo4j/)(\S+)", value):
             candidates.append(login[1])
         values.update(candidate for candidate in candidates if can_be_secret(candidate, place.name))
     learn_secrets(values, (name for names in _NAMES.findall(text) for name in names))

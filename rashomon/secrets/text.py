@@ -14,13 +14,14 @@ QUOTED = r"""(?:\\?'((?:[^'\n]|'')*?)\\?'(?!')|\\"([^"\n]*?)\\"|"((?:\\.|[^"\\\n
 
 _SQL_STRING = rf"""(?:(?:'\\''|'"'"'|'"'|\\?\$\\?\$)([^'"\\$\n]+)|{QUOTED})"""
 """Also matches a string in dollar signs, and one whose quotes are written within the single quotes of a shell."""
-_SQL_PASSWORD = r"(?:\bPASSWORD|(?i:\b(?:role|user) \S+ (?:\w+ ){0,10}?password))"
+_SQL_PASSWORD = r"(?:\bPASSWORD|(?i:\b(?:set |(?:role|user) \S+ (?:\w+ ){0,10}?)password))"
 _MAY_HAVE_PLACE = re.compile(rf"{NAME_PART}|@|identified|bearer|begin|hook")
 _NAME = re.compile(
     r"""(?<![\w.])(?P<name>[A-Za-z_][\w.-]{0,80}+)(?P<quote>\\?["'])?(?P<sign>[ \t]*(?:=>|=(?!=)|:(?![-?=:/]))[ \t]*)"""
 )
 _VALUE = re.compile(
-    rf"""{QUOTED}|["']?((?:(?:Bearer|Basic|Token|ApiKey) +)?(?:\$\{{[^}}\n]{{0,200}}\}}|[^\s"']){{1,4096}})"""
+    rf"""(?:\$(?=')|\$\(echo (?:-n )?)?"""
+    rf"""(?:{QUOTED}|["']?((?:(?i:Bearer|Basic|Token|ApiKey) +)?(?:\$\{{[^}}\n]{{0,200}}\}}|[^\s"']){{1,4096}}))"""
 )
 _SCHEME = re.compile(r"(?i:Bearer|Basic|Token|ApiKey) +")
 _END_OF_VALUE = re.compile(r"[&;,][\w -]+=|\\[nr]|[,;\\)}\]`]*$")
@@ -31,7 +32,7 @@ _NAME_BY_PATTERN = {
         "password"
     ),
     re.compile(rf"(?i)\bidentified(?: (?:with|via) \S+)? (?:by|using)(?: password)?[ (]+{_SQL_STRING}"): "password",
-    re.compile(rf"{_SQL_PASSWORD}(?: FOR \S+ =)?[ (]+E?{_SQL_STRING}"): "password",
+    re.compile(rf"{_SQL_PASSWORD}(?i: FOR \S+ =)?[ (]+E?{_SQL_STRING}"): "password",
     re.compile(r"(?i)<[\w-]{0,80}(?:password|passwd|secret|token)>([^<]+)</"): "password",
     re.compile(r"""https://(?:hooks\.[\w.-]+|[\w./-]{0,200}webhook[\w.-]{0,200})/([^\s"']+)"""): "token",
     re.compile(r"\bBearer +(?![a-z]{1,8}\b(?![-.]\w))([\w.~+/=-]+)"): "token",

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from bisect import bisect
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import count
 from typing import NamedTuple
 
@@ -11,11 +12,13 @@ from rashomon.secrets.known import KnownSecrets
 from rashomon.secrets.text import merged
 
 _SYNTAX = re.compile(
-    r"""\\.|(?P<single>\$'(?:\\.|[^'\\])*'|'[^']*')|(?<![^\s;])#[^\n]*|<<<|"|\$?\(|\)|\n"""
+    r"""\\.|(?P<single>\$'(?:\\.|[^'\\])*'|'[^']*')|(?<![^\s;])#[^\n]*|<<<|["`]|\$?\(|\)|\n"""
     r"""|<<-?[ \t]*(?P<delimiter>[^\s;&|<>()]+)""",
     re.DOTALL,
 )
-_SYNTAX_IN_DOUBLE_QUOTES = re.compile(r"""\\.|"|\$\(""", re.DOTALL)
+_SYNTAX_IN_DOUBLE_QUOTES = re.compile(r"""\\.|["`]|\$\(""", re.DOTALL)
+_REFERENCE = re.compile(r"\$(?:\{[#!]?)?(\w+)")
+_DEFINITION = re.compile(r"(?<![^\s;&|(])(?:([A-Za-z_]\w*)(?:\+?=|\[|[ \t]*\(\))|(?:for|function) +(\w+))")
 
 
 class UnclearSecret(Exception):
@@ -26,8 +29,8 @@ class UnclearSecret(Exception):
         self.secret = secret
 
 
-class _Quoted(NamedTuple):
-    """A part of a command that is within quotes, or a here-document."""
+class _Part(NamedTuple):
+    """A part of a command that is within quotes, a here-document, or a name."""
 
     start: int
     end: int
@@ -46,60 +49,86 @@ class PasswordVariables:
 
     def substitute(self, command: str) -> str:
         """Return a command with variables in place of its secrets. Raises `UnclearSecret`."""
-        parts = list(_quoted_parts(command))
-        replacement_by_span: dict[tuple[int, int], str] = {}
-        for start, end in merged(self._secrets.spans(command)):
-            secret = command[start:end]
-            part = next((part for part in parts if part.start <= start and end <= part.end), None)
-            if not _is_plain(secret, part, command):
-                raise UnclearSecret(secret)
-            if secret not in self.by_secret:
-                self.by_secret[secret] = next(self._free_names)
-            reference = f"${{{self.by_secret[secret]}}}"
-            if part is None or part.expands:
-                replacement_by_span[start, end] = reference
-            elif part.redirection:
+        return with_variables(command, self._secrets.spans(command), self._variable_of)
+
+    def _variable_of(self, secret: str) -> str:
+        if secret not in self.by_secret:
+            self.by_secret[secret] = next(self._free_names)
+        return self.by_secret[secret]
+
+
+def with_variables(command: str, spans: Iterable[tuple[int, int]], variable_of: Callable[[str], str]) -> str:
+    """Replace parts of a command by the variables that have their text. Raises `UnclearSecret`."""
+    parts = list(_quoted_parts(command))
+    references, definitions = (_names(pattern, command) for pattern in (_REFERENCE, _DEFINITION))
+    expanded: set[_Part] = set()
+    replacement_by_span: dict[tuple[int, int], str] = {}
+    for start, end in merged(spans):
+        secret = command[start:end]
+        part = _part_around(parts, start, end)
+        if (part is None or part.expands) and _part_around(references, start, end):
+            continue
+        if part is None and _part_around(definitions, start, end):  # such as `secret_file=`, with the password `secret`
+            continue
+        if not _is_plain(secret, part, command):
+            raise UnclearSecret(secret)
+        reference = f"${{{variable_of(secret)}}}"
+        if part is None or part.expands:
+            replacement_by_span[start, end] = reference
+        elif part.redirection:
+            if part not in expanded:
+                expanded.add(part)
                 replacement_by_span |= _as_expanding(command, part, part.redirection)
-                replacement_by_span[start, end] = reference
-            else:  # leave the single quotes, without an empty string at either end
-                start, before = (start - 1, "") if start == part.start else (start, "'")
-                end, after = (end + 1, "") if end == part.end else (end, "'")
-                replacement_by_span[start, end] = f'{before}"{reference}"{after}'
-        return _replaced(command, replacement_by_span)
+            replacement_by_span[start, end] = reference
+        else:  # leave the single quotes, without an empty string at either end
+            start, before = (start - 1, "") if start == part.start else (start, "'")
+            end, after = (end + 1, "") if end == part.end else (end, "'")
+            replacement_by_span[start, end] = f'{before}"{reference}"{after}'
+    return _replaced(command, replacement_by_span)
 
 
-def _is_plain(secret: str, part: _Quoted | None, command: str) -> bool:
+def _names(pattern: re.Pattern[str], command: str) -> list[_Part]:
+    """Return the names of variables or functions. The shell expands nothing within a name."""
+    return [_Part(*match.span(match.lastindex or 0)) for match in pattern.finditer(command)]
+
+
+def _part_around(parts: Sequence[_Part], start: int, end: int) -> _Part | None:
+    count = bisect(parts, start, key=lambda part: part.start)
+    return parts[count - 1] if count and end <= parts[count - 1].end else None
+
+
+def _is_plain(secret: str, part: _Part | None, command: str) -> bool:
     """Return whether the shell leaves a secret as it was typed."""
     if part is None:
         return not re.search(r"""[\\$`"';&|<>()\s]""", secret)
     return not (re.search(r"[\\$`]", secret) if part.expands else command.endswith("$'", 0, part.start))
 
 
-def _quoted_parts(command: str) -> Iterator[_Quoted]:
+def _quoted_parts(command: str) -> Iterator[_Part]:
     nesting: list[str] = []
     redirections: list[re.Match[str]] = []
     position = 0
     while token := (_SYNTAX_IN_DOUBLE_QUOTES if nesting[-1:] == ['"'] else _SYNTAX).search(command, position):
         if nesting[-1:] == ['"']:
-            yield _Quoted(position, token.start(), expands=True)
+            yield _Part(position, token.start(), expands=True)
         position = token.end()
         if token.lastgroup == "single":
-            yield _Quoted(command.index("'", token.start()) + 1, position - 1)
+            yield _Part(command.index("'", token.start()) + 1, position - 1)
         elif token.lastgroup == "delimiter":
             redirections.append(token)
-        elif token[0] in ('"', ")") and nesting[-1:] == [token[0]]:
+        elif token[0] in ('"', "`", ")") and nesting[-1:] == [token[0]]:
             nesting.pop()
-        elif token[0] in ('"', "(", "$("):
-            nesting.append('"' if token[0] == '"' else ")")
+        elif token[0] in ('"', "`", "(", "$("):
+            nesting.append(")" if token[0].endswith("(") else token[0])
         while token[0] == "\n" and redirections:
             redirection = redirections.pop(0)
             word = _without_quotes(redirection["delimiter"])
             if last_line := re.compile(rf"^\t*{re.escape(word)}$\n?", re.MULTILINE).search(command, position):
-                yield _Quoted(position, last_line.start(), word == redirection["delimiter"], redirection)
+                yield _Part(position, last_line.start(), word == redirection["delimiter"], redirection)
                 position = last_line.end()
 
 
-def _as_expanding(command: str, document: _Quoted, redirection: re.Match[str]) -> dict[tuple[int, int], str]:
+def _as_expanding(command: str, document: _Part, redirection: re.Match[str]) -> dict[tuple[int, int], str]:
     """Return the replacements after which a here-document expands variables, but still has the same content."""
     special = re.compile(r"[\\$`]").finditer(command, document.start, document.end)
     escapes = {character.span(): f"\\{character[0]}" for character in special}

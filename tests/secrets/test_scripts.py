@@ -78,6 +78,23 @@ SCRIPTS = [
     "printf '{}\\n' > word; initdb --pwfile=word",
     "java -Ddb.password={} -jar store.jar",
     "server \\\n  --password \\\n  {}",
+    "ROOTPW={} server",
+    ': "${{PASSWORD:={}}}"',
+    "PASSWORD=$(echo {})",
+    'start() {{ server --port $1 --requirepass "$2"; }}\nstart 7001 {}',
+    "function start {{\n  local word=$1\n  server --password $word\n}}\nfor i in 1 2; do start '{}'; done",
+    "cat > pwfile <<END\n{}\nEND",
+    "tee pwfile <<< {}",
+    "echo {} | etcdctl user add root --interactive=false",
+    "ETCDCTL_USER=root:{} etcdctl get a",
+    "redis-cli SENTINEL SET main auth-pass {}",
+    "echo 'sentinel sentinel-pass {}' >> a.conf",
+    "mysql -e \"set password for ann = '{}'\"",
+    "mc alias set local http://localhost:9000 ann {}",
+    "curl -su ann:{} localhost",
+    "curl --oauth2-bearer {} localhost",
+    "curl -H 'authorization: bearer {}' localhost",
+    "curl -H 'Authorization: Bearer {}' localhost",
 ]
 ORDINARY_SCRIPTS = [
     "mkdir -p data",
@@ -106,6 +123,15 @@ ORDINARY_SCRIPTS = [
     "./kvctl login --user ann && ./kvctl -w start",
     "echo 'host all all 127.0.0.1/32 password' >> pg_hba.conf",
     'echo "password changed"  # the password is elsewhere',
+    "sysctl -w vm.max_map_count=262144",
+    "which -a redis-server; pgrep -a redis-server",
+    "python -W ignore::DeprecationWarning server.py",
+    "./store -a node-a1 -w wal01 --tls-key certs/node1 --tokenizer whitespace --secret-store memory --auth mtls",
+    "mysqld --password-history=100 --caching-sha2-password-digest-rounds=5000",
+    "psql <<END\nCREATE TABLE users (\n  password varchar(80),\n  token text\n);\nEND",
+    "SIG=TERM; kill -$SIG $pid",
+    "echo finished >> pwd.log; echo starting | grep -v password",
+    "echo started || exit; initdb --pwfile word",
 ]
 
 
@@ -149,6 +175,7 @@ def test_an_ordinary_script_has_no_secret(script):
         "cat <<'END' - <<\"TWO\"\nSECRET\nEND\n$a `b` \\$ \\\n'SECRET'\nTWO",
         "cat <<-\\END\n\t$$ SECRET\n\tEND\ncat <<< 'SECRET'",
         "echo $((1 << 2)) \\' SECRET\n(echo 'SECRET')",
+        "echo \"`echo 'SECRET'` 'SECRET'\"",
     ],
 )
 def test_bash_gets_the_same_words_from_the_variable(script):
@@ -160,6 +187,18 @@ def test_bash_gets_the_same_words_from_the_variable(script):
     )
     assert "tiger" not in replaced
     assert output(replaced, WORD="tiger!4*") == output(script.replace("SECRET", "tiger!4*"))
+
+
+def test_a_password_within_the_name_of_a_variable_or_function_stays():
+    script = 'secret_file=a; my_secret() { echo "$secret_file ${#secret_file}" $1; }; my_secret secret'
+    replaced = PasswordVariables(KnownSecrets().plus(["secret"]), "WORD").substitute(script)
+    assert replaced.endswith(" ${WORD}")
+    assert subprocess.check_output(["bash", "-euc", replaced], env={"WORD": "secret"}) == b"a 1 secret\n"
+
+
+def test_the_password_of_a_url_is_also_hidden_when_decoded():
+    learn_script("server --peer redis://ann:tiger%40lily@n1")
+    assert redact("read tiger@lily") == "read ***"
 
 
 @pytest.mark.parametrize(
