@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 
 from rashomon.secrets.command_lines import places_in_script
 from rashomon.secrets.known import KnownSecrets
 from rashomon.secrets.names import can_be_secret
 from rashomon.secrets.redact import known_secrets, redact
 from rashomon.secrets.text import hide_spans
+from rashomon.secrets.variables import UnclearSecret, with_variables
 
 _RANDOM_WORD = re.compile(
     r"(?<![A-Za-z0-9])(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
@@ -42,6 +44,13 @@ class Secrets:
         random = (word.span() for word in _RANDOM_WORD.finditer(text) if word[0] not in known_secrets().names)
         fragments = [*known_secrets().fragments(text), *self._suspected.fragments(text)]
         return self._home.sub("~/", hide_spans(text, [*random, *self._suspected.spans(text), *fragments]))
+
+    def hide_in_command(self, command: str) -> str:
+        """Like `hide_in_script`, but with `$HOME`, because the shell expands `~` only at the start of an unquoted word."""
+        homes = [(home.start(), home.end() - 1) for home in self._home.finditer(command)]
+        with suppress(UnclearSecret):
+            command = with_variables(command, homes, lambda _: "HOME")
+        return self.hide_in_script(command)
 
     def hide_in_script(self, script: str) -> str:
         places = [(place.start, place.end) for place in places_in_script(script) if place.is_literal]

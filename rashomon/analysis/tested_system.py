@@ -31,6 +31,7 @@ from rashomon.secrets.set_up import PROSE_KEYS, learn_data, names_variables
 from rashomon.secrets.text import HIDDEN
 
 _SCRIPT_KEYS = ("setup", "prepare", "run", "kinds", "assemble", "compose", "replicas", "addresses")
+_SHELL_KEYS = ("start", "run", "restart", "after_each_start", "setup", "prepare", "assemble", "ready", "recover")
 _REQUEST_KEYS = ("session", "run", "request", "body")
 _COMMENT_LINE = re.compile(r"^[ \t]*#(?!!).*\n?", re.MULTILINE)
 
@@ -168,7 +169,10 @@ def without_secrets(data: Any, secrets: Secrets, name: str = "") -> Any:
         return HIDDEN
     if not isinstance(data, str):
         return data
-    return secrets.hide(data) if name in PROSE_KEYS else secrets.hide_in_script(_COMMENT_LINE.sub("", data))
+    if name in PROSE_KEYS:
+        return secrets.hide(data)
+    hide = secrets.hide_in_command if name in _SHELL_KEYS else secrets.hide_in_script
+    return hide(_COMMENT_LINE.sub("", data))
 
 
 def _start_lines(data: Mapping[str, Any]) -> str:

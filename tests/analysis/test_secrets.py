@@ -1,9 +1,12 @@
 """The analysis also hides what only may be a secret, and withholds the files that may have one."""
 
+import subprocess
+
 import pytest
 
 from rashomon.analysis.named_files import read_named_files
 from rashomon.analysis.secrets import Secrets
+from rashomon.analysis.tested_system import without_secrets
 
 SECRET = "swordfish"
 
@@ -22,6 +25,14 @@ def test_secrets_in_a_log_line(line, shown):
     secrets = Secrets()
     secrets.suspect([SECRET, "abc"])
     assert secrets.hide(line) == shown
+
+
+def test_a_start_line_works_without_the_name_of_the_home_directory(monkeypatch):
+    monkeypatch.setenv("HOME", "/home/ann")
+    line = "echo --data=/home/ann/a '/home/ann/b' \"/home/ann/c\"; cat <<'END'\ndir /home/ann/$d\nEND"
+    (shown,) = without_secrets({"start": [line]}, Secrets())["start"]
+    assert "ann" not in shown
+    assert subprocess.check_output(["bash", "-c", shown]) == subprocess.check_output(["bash", "-c", line])
 
 
 @pytest.mark.parametrize(
