@@ -22,22 +22,27 @@ _WITHOUT_EFFECT = (
     "rewritebatchedstatements", "servertimezone", "serverversion", "sockettimeout", "statementcachesize", "stringtype",
     "tcpkeepalive", "timeout", "timezone", "tinyint1isbit", "usejdbccomplianttimezoneshift", "uselegacydatetimecode",
     "useserverprepstmts", "useunicode", "writetimeout", "zerodatetimebehavior",
+    "defaultqueryexecmode", "poolhealthcheckperiod", "poolmaxconnidletime", "poolmaxconnlifetime",
+    "preparedstatementcachesize", "statementcachecapacity", "supa",
 )  # fmt: skip
 """The settings of other drivers for their pools, caches, timeouts and data types, without case and underscores."""
 _EQUIVALENTS = {
     "postgresql": {
         "schema=public": "", "currentschema=public": "", "search_path=public": "", "targetservertype=any": "",
         "targetservertype=primary": "target_session_attrs=read-write",
-        "targetservertype=master": "target_session_attrs=read-write",
+        "targetservertype=master": "target_session_attrs=read-write", "sslmode=no-verify": "sslmode=require",
+        "loadbalancehosts=true": "load_balance_hosts=random", "loadbalancehosts=false": "",
     },
     "mysql": {
         "tls=true": "ssl_mode=verify_identity", "tls=skip-verify": "ssl_mode=required", "tls=preferred": "",
         "tls=false": "ssl_mode=disabled", "sslaccept=strict": "ssl_mode=verify_identity", "requiressl=true": "ssl=true",
         "requiressl=false": "", "verifyservercertificate=true": "ssl_mode=verify_ca", "verifyservercertificate=false": "",
+        "sslaccept=accept_invalid_certs": "ssl_mode=required", 'ssl={"rejectunauthorized":true}': "ssl_mode=verify_identity",
     },
 }  # fmt: skip
 """The settings of other drivers that do have an effect, each with the supported parameter that replaces it, if any."""
 _GO_DSN = re.compile(r"(?:mysql://)?(?:([^:]*)(?::(.*))?@)?(?:tcp|unix)\(([^()]*)\)(/[^@]*)")
+_GO_DSN_WITHOUT_ADDRESS = re.compile(r"^(?!.*://)([\w.-]+:.*@)(?=/[^@]*$)")
 _KEYWORDS = re.compile(r"[a-z_]+\s*=")
 _SEMICOLON_LIST = re.compile(r"\S*;\s*\w+=")
 """The form of .NET and ODBC, which does not say which protocol is meant."""
@@ -47,7 +52,7 @@ _OR_URL = "or write postgresql://USER@HOST:PORT/DATABASE"
 
 def as_url(text: str) -> str:
     """Return the URL for a DSN of Go's MySQL driver, or for libpq's `NAME=VALUE ...`. Other text is returned unchanged."""
-    if match := _GO_DSN.fullmatch(text):
+    if match := _GO_DSN.fullmatch(_GO_DSN_WITHOUT_ADDRESS.sub(r"\1tcp(127.0.0.1:3306)", text)):
         user, password, address, rest = match.groups("")
         address = quote(address, safe="" if address.startswith("/") else ":[]")
         return f"mysql://{quote(user, safe='')}:{quote(password, safe='')}@{address}{rest}"
