@@ -118,6 +118,9 @@ def test_the_options_that_unknown_names_give_the_two_verdicts(
         (["enqueue,EMPTY", "dequeue,,EMPTY", "dequeue"], "valid"),
         (["enqueue,1", "dequeue,,1", "enqueue,2", "dequeue,,,fail,error: connection refused"], "valid"),
         (["write,1", "read,,1", "read,,,fail,not leader"], "valid"),
+        (["write,1", "read,,,,EOF", "read,,,fail,MOVED 3999 n2", "read,,,fail,Too Many Requests", "read,,1"], "valid"),
+        (["write,1", "read,,,,no such host", "read,,,fail,leader not found", "read,,1"], "valid"),
+        (["write,1,201 Created", "write,2,UPDATE 1", "read,,1"], "violation"),
         (["read", "write,1", "read,,1", "read,,,fail,besetzt"], "valid"),
         (["put,a,OK", "delete,,1", "get"], "valid"),
         (["put,a,OK", "delete,,0"], "violation"),
@@ -178,6 +181,7 @@ def test_rounded_times_matter_only_if_real_time_does() -> None:
     assert check(rows(*register), literal=True)
     assert check(rows(*register), consistency="sequential")
     assert check(rows(*register, returned=1.76e9 + 1))
+    assert check(rows({"f": "write", "key": "a", "value": 1}, {"f": "read", "key": "b", "result": None}))
     transactions = rows({"transaction": "w x 1"}, {"transaction": "r x null"})
     assert check(transactions, "strict-serializable").verdict == "unknown"
     assert check(transactions, "serializable")

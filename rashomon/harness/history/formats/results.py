@@ -47,13 +47,17 @@ _NOT_FOUND = re.compile(
     r"not.?found|not.?exist|no.?such|missing|absent|key.?error|enoent|empty(?!.?(reply|response))|\b404\b",
     re.IGNORECASE,
 )
+_SERVER_NOT_FOUND = re.compile(r"no.?such.?host|(leader|primary|master|host|region|server).?not.?found", re.IGNORECASE)
 _ERROR_PREFIX = re.compile(r"^\W*error\W+(?=\w)", re.IGNORECASE)
 _UNAVAILABLE = re.compile(
-    r"leader|primary|master|quorum|connect|network|socket|retry|again|overload|throttl|conflict|down|deadline|\b5\d\d\b",
+    r"leader|primary|master|quorum|connect|network|socket|retry|again|overload|throttl|conflict|down|deadline|\b5\d\d\b"
+    r"|\b(eof|epipe|429|moved|loading|locked|host|region|server|starting)\b|recovering|interrupt|session.?expired"
+    r"|too.?many|rate.?limit|no.?route",
     re.IGNORECASE,
 )
 _SUCCESS = re.compile(
-    r"\W*(ok|succe\w+|done|true|yes|ack\w*|(en)?queued|stored|written|created|updated|deleted|accepted|committed)\b.*",
+    r"\W*(ok|succe\w+|done|true|yes|ack\w*|(en)?queued|stored|written|created|updated|deleted|accepted|committed)\b.*"
+    r"|20[014] .*|(insert 0|update) 1",
     re.IGNORECASE,
 )
 _MAX_NOTES_LENGTH = 200
@@ -147,7 +151,7 @@ def with_null_results(record: PairedOperations, reads: Collection[HistoryOperati
 
 def says_not_found(error: str | None) -> bool:
     """Return whether an error has the usual words for a missing key or an empty container."""
-    return _NOT_FOUND.search(error or "") is not None
+    return _NOT_FOUND.search(_SERVER_NOT_FOUND.sub("", error or "")) is not None
 
 
 def says_unavailable(error: str) -> bool:

@@ -348,7 +348,9 @@ class Rows:
         record.notes = notes
         if len(calls) < len(operations):
             instants = Counter(
-                operation.call_ns for operation in operations if operation.call_ns == operation.return_ns
+                (operation.key, operation.call_ns)
+                for operation in operations
+                if operation.call_ns == operation.return_ns
             )
             completed = sum(operation.return_ns is not None for operation in operations)
             record.has_rounded_times = 2 * sum(count for count in instants.values() if count > 1) > completed
