@@ -57,3 +57,4 @@ class Recording:
     left_out: dict[str, list[str]]
     """The names of the requests that may write but are not replayed, by a noun phrase such as `logouts`."""
     secrets: set[str] = field(repr=False)
+    short_passwords: set[str] = field(repr=False)

@@ -15,12 +15,18 @@ from urllib.parse import urlsplit
 from rashomon.flows.har.exchanges import RecordedRequest, Recording
 from rashomon.flows.har.har_file import HarEntry, read_entries
 from rashomon.flows.har.routes import is_login, is_logout, printable, route_of
-from rashomon.flows.har.secrets import has_password, request_secrets, response_secrets, unnamed_passwords
+from rashomon.flows.har.secrets import (
+    has_password,
+    request_secrets,
+    response_secrets,
+    short_passwords,
+    unnamed_passwords,
+)
 from rashomon.flows.har.users import BrowserUser, UserTracker
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.secrets.redact import learn_issued
+from rashomon.secrets.redact import learn_issued, learn_secrets
 
 MAX_FILE_BYTES = 500_000_000
 _DEFAULT_PORTS = (80, 443)
@@ -60,6 +66,7 @@ def read_recording(paths: Sequence[Path], port: int, origins: Sequence[str] = ()
     except OSError as error:
         raise BadInput(f"{error.filename}: cannot read the recording ({error.strerror}): check the path") from None
     learn_issued(recording.secrets)
+    learn_secrets(recording.short_passwords)
     return recording
 
 
@@ -138,7 +145,8 @@ def _read(files: tuple[_HarVersion, ...], port: int, origins: tuple[str, ...]) -
         )
     bodies = [entry.response.text or "" for entries in entries_by_path.values() for entry in entries]
     secrets |= unnamed_passwords((request.request for request in requests), bodies)
-    return Recording(requests, {reason: _names(routes) for reason, routes in left_out.items()}, secrets)
+    short = short_passwords(entry.request for entries in entries_by_path.values() for entry in entries)
+    return Recording(requests, {reason: _names(routes) for reason, routes in left_out.items()}, secrets, short)
 
 
 def _require_replayable(path: Path, entries: Sequence[HarEntry], secrets: set[str]) -> None:

@@ -30,7 +30,7 @@ from rashomon.flows.har.names import (
 from rashomon.flows.har.routes import is_login, route_of
 from rashomon.harness.systems.http.steps import SECRET_PARAMETER
 from rashomon.secrets.known import MIN_SECRET_LENGTH
-from rashomon.secrets.names import is_secret_field
+from rashomon.secrets.names import can_be_secret, is_secret_field
 from rashomon.secrets.redact import learn_issued
 
 _JWT = re.compile(r"eyJ(?<![\w-]eyJ)[\w-]++\.[\w-]++\.[\w.-]*[\w-]")
@@ -68,6 +68,13 @@ def request_secrets(request: LiteralRequest) -> set[str]:
         *(field.value for field in fields if _is_password(field) or is_credential_header(field)),
         *(field.value for field in fields if _TYPED_SECRET_WORDS.intersection(words_of(field.name)[-1:])),
     )
+
+
+def short_passwords(requests: Iterable[LiteralRequest]) -> set[str]:
+    """Return the passwords that can be hidden only as whole words."""
+    fields = (field for request in requests for field in (*request_fields(request), *xml_fields(request)))
+    passwords = (field.value for field in fields if _is_password(field) and can_be_secret(field.value))
+    return {password for password in passwords if len(password) < MIN_SECRET_LENGTH}
 
 
 def unnamed_passwords(requests: Iterable[LiteralRequest], responses: Sequence[str]) -> set[str]:

@@ -12,6 +12,7 @@ from rashomon.flows.har import reader
 from rashomon.flows.har.reader import MAX_FILE_BYTES, read_recording
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
+from rashomon.secrets.redact import redact
 from tests.support.har_entries import entry, recording_of, reply, write_har
 
 UUID = "39ef0c1a-7b52-4d0e-9a31-5c8f2e6b7d14"
@@ -31,6 +32,11 @@ def test_files_are_merged_by_time(tmp_path: Path, encoding: str) -> None:
         ("/orders/2", "POST /orders/{id}", "user1"),
         ("/orders/1", "POST /orders/{id} #2", "user2"),
     ]
+
+
+def test_a_short_password_is_hidden_as_a_whole_word(tmp_path: Path) -> None:
+    recording_of(tmp_path, entry("POST /login", {"user": "ann", "password": "pin42"}))
+    assert redact("ann sent pin42 to spin42") == "ann sent *** to spin42"
 
 
 def test_a_file_is_read_again_only_after_a_change(tmp_path: Path) -> None:
