@@ -75,9 +75,9 @@ _STATEMENTS = [
         rf"> *{_SECRET_FILE} *<<-? *\S+\n\t*([^\s=:]+)\n\t*\w+$",
         rf"(?:pw|password-?)file[= ]<\((?:echo|printf) +{_ARGUMENT}",
         r"""(?<![^\s"'])[\w.*-]+:(?:\d+|\*):[\w*-]+:[\w*-]+:([^\s"']+)""",  # a line of .pgpass
-        r"""(?:[?&]key=|(?<!\S)--key[ =])["']?([\w+=-]{8,})(?![^\s&"'])""",
     )
 ]  # fmt: skip
+_KEY = re.compile(r"""(?:[?&]key=|(?<!\S)--key[ =])["']?([\w+=-]{8,})(?![^\s&"'])""")
 _ASSIGNMENT = re.compile(r"(?<![\w$-])(\w+)=|\$\{(\w+):?[-=]")
 _FUNCTION = re.compile(r"(?<![\w-])([\w-]+) *\(\)\s*\{|\bfunction +([\w-]+)")
 _PARAMETER = re.compile(r"\$\{?([1-9])\}?")
@@ -90,6 +90,7 @@ def places_in_script(script: str) -> list[SecretPlace]:
     places = [*places_in_text(code, is_prose=False), *_places_in_commands(code, _MAX_DEPTH)]
     places += places_in_text(script) if code != script else ()
     places += (place for pattern in _STATEMENTS for place in places_of(pattern, code, "password"))
+    places += places_of(_KEY, code, "KEY")
     for setting in _SETTING.finditer(code):
         if is_secret_name(setting["name"]) and _is_setting(setting):
             places += filter(None, [value_at(code, setting.end(), setting["name"])])

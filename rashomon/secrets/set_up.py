@@ -127,6 +127,8 @@ def export_secrets(position_by_variable: Mapping[str, str], here: Path) -> None:
 
 def key_with_secret(data: Any, path: tuple[str | int, ...] = ()) -> tuple[str | int, ...] | None:
     """Return the keys that lead to a secret which parsed YAML spells out, unless it is an ordinary word."""
+    if path[-1:] == ("trigger",):  # it has the words of a log, such as `token granted`
+        return None
     if isinstance(data, dict | list):
         items = data.items() if isinstance(data, dict) else enumerate(data)
         return next(filter(None, (key_with_secret(value, (*path, key)) for key, value in items)), None)
@@ -136,7 +138,8 @@ def key_with_secret(data: Any, path: tuple[str | int, ...] = ()) -> tuple[str | 
     places = places_in_script(str(data)) or (
         [SecretPlace(0, str(data), "password")] if holds_secret(name, data) else []
     )
-    secrets = (place.value for place in places if place.is_literal and not is_any_key_name(name.upper()))
+    certain = (place for place in places if not (is_any_key_name(name.upper()) or is_any_key_name(place.name)))
+    secrets = (place.value for place in certain if place.is_literal)
     return path if any(map(known_secrets().is_distinctive, secrets)) else None
 
 

@@ -46,6 +46,19 @@ def test_a_campaign_with_a_password_is_rejected(tmp_path, setting):
         load(tmp_path, f"name: test\n{setting}")
 
 
+@pytest.mark.parametrize(
+    "fault",
+    [
+        "kill: {trigger: {log: token granted}}",
+        "kill: {trigger: {log: AUTH failed}}",
+        "script: {inject: 'curl localhost/evict?key=hot-key-1', heal: 'true', verify: 'true'}",
+        "script: {inject: 'KEY=counter; kvctl del $KEY', heal: 'true', verify: 'true'}",
+    ],
+)
+def test_the_words_of_a_log_and_the_keys_of_a_store_are_no_passwords(tmp_path, fault):
+    assert load(tmp_path, f"systems: store.yaml\nfaults: [{fault}]").nemesis.streams
+
+
 def test_a_password_in_the_settings_of_a_search_is_rejected(tmp_path):
     with pytest.raises(BadInput, match=r"store.yaml:7: every run would store the password"):
         load(tmp_path, "systems: store.yaml", "search_options: {word: walrus05}")
