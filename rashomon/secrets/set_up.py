@@ -27,13 +27,15 @@ from rashomon.secrets.text import SecretPlace, hide_spans, merged, places_in_tex
 
 CONFIGURATION = re.compile(r"\.(cfg|cnf|conf|config|hcl|ini|json|properties|toml|xml|ya?ml)")
 """Matches the suffix of a configuration file."""
-PROSE_KEYS = ("description", "record_name", "acknowledged", "refused", "missing", "save")
-"""The keys of a description whose values are prose, responses or names."""
+PROSE_KEYS = ("description", "record_name", "acknowledged", "refused", "missing", "save", "trigger")
+"""The keys of a description or a campaign whose values are prose, responses, names or the words of a log."""
 STORED_SECRET = (
     "every run would store the password in this setting: move it to the `options` of the system description, or export it as "
     "a variable and let the script read that"
 )
 
+_PAIRS_OF_NAMES = ("links", "external_links", "extra_hosts")
+"""The keys of a Compose service with values such as `auth:ALIAS`, in which `auth` is a host."""
 _MAX_FILES = 200
 _MAX_READ_BYTES = 256 * 1024
 _PATH = re.compile(r"[\w.~/-]+")
@@ -127,11 +129,10 @@ def export_secrets(position_by_variable: Mapping[str, str], here: Path) -> None:
 
 def key_with_secret(data: Any, path: tuple[str | int, ...] = ()) -> tuple[str | int, ...] | None:
     """Return the keys that lead to a secret which parsed YAML spells out, unless it is an ordinary word."""
-    if path[-1:] == ("trigger",):  # it has the words of a log, such as `token granted`
-        return None
     if isinstance(data, dict | list):
         items = data.items() if isinstance(data, dict) else enumerate(data)
-        return next(filter(None, (key_with_secret(value, (*path, key)) for key, value in items)), None)
+        settings = ((key, value) for key, value in items if key not in PROSE_KEYS)
+        return next(filter(None, (key_with_secret(value, (*path, key)) for key, value in settings)), None)
     if "systems" in path[-1:] or path[-2:-1] == ("systems",):  # the URL of a database is stored without its password
         return None
     name = str(path[-1])
@@ -180,7 +181,7 @@ def _settings(data: Any, name: str, seen: set[tuple[int, str]]) -> Iterator[tupl
         yield from (("name", str(service)) for service in (data if name == "services" else ()))
         for key, value in data.items():
             is_account = _ACCOUNTS.fullmatch(name) and isinstance(value, str) and not re.search(_NAME_KEY, str(key))
-            if key not in PROSE_KEYS:
+            if key not in (*PROSE_KEYS, *_PAIRS_OF_NAMES):
                 yield from _settings(value, "password" if is_account else str(key), seen)
     elif isinstance(data, list):
         is_command = any(isinstance(item, str) and item.startswith("-") for item in data)

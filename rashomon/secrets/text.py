@@ -23,6 +23,7 @@ _VALUE = re.compile(
     rf"""(?:\$(?=')|\$\(echo (?:-n )?)?"""
     rf"""(?:{QUOTED}|["']?((?:(?i:Bearer|Basic|Token|ApiKey) +)?(?:\$\{{[^}}\n]{{0,200}}\}}|[^\s"']){{1,4096}}))"""
 )
+_IMAGE_TAG = re.compile(r"latest|stable|main|v?\d{1,4}(\.\d+){1,3}(-[\w.-]+)?")
 _SCHEME = re.compile(r"(?i:Bearer|Basic|Token|ApiKey) +")
 _END_OF_VALUE = re.compile(r"[&;,][\w -]+=|\\[nr]|[,;\\)}\]`]*$")
 _WHOLE_REFERENCE = re.compile(rf"(?:{VARIABLE.pattern}|\{{\w+\}})(?=[&;,\\)}}\]`]|$)")
@@ -67,7 +68,8 @@ def places_in_text(text: str, *, is_prose: bool = True) -> Iterator[SecretPlace]
     for match in _NAME.finditer(text):
         if is_secret_name(match["name"]) and (place := value_at(text, match.end(), match["name"])):
             before = text[max(0, match.start() - 200) : match.start()].rpartition("\n")[2]
-            if "_variables: {" not in before and not (is_prose and _is_sentence(text, match, place)):
+            is_image = match["sign"] == ":" and not match["quote"] and _IMAGE_TAG.fullmatch(place.value)
+            if not (is_image or "_variables: {" in before or (is_prose and _is_sentence(text, match, place))):
                 yield place
     for pattern, name in _NAME_BY_PATTERN.items():
         yield from places_of(pattern, text, name)

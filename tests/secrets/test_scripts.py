@@ -129,6 +129,7 @@ ORDINARY_SCRIPTS = [
     "./store -a node-a1 -w wal01 --tls-key certs/node1 --tokenizer whitespace --secret-store memory --auth mtls",
     "mysqld --password-history=100 --caching-sha2-password-digest-rounds=5000",
     "psql <<END\nCREATE TABLE users (\n  password varchar(80),\n  token text\n);\nEND",
+    "docker run example/auth:latest; docker run token-server:v1.2.3-alpine",
     "SIG=TERM; kill -$SIG $pid",
     "echo finished >> pwd.log; echo starting | grep -v password",
     "echo started || exit; initdb --pwfile word",
@@ -230,6 +231,19 @@ def test_a_password_that_is_also_a_name_is_hidden_only_in_its_place(password):
 def test_the_secrets_of_yaml(text):
     learn_data(yaml.safe_load(text))
     assert redact("read swordfish") == "read ***"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "services: {auth: {image: 'auth:latest'}, db: {links: ['auth:signin']}}",
+        "faults: [kill: {trigger: {log: token granted}}]",
+    ],
+)
+def test_ordinary_yaml_has_no_secret(text):
+    before = known_secrets().values
+    learn_data(yaml.safe_load(text))
+    assert known_secrets().values == before
 
 
 @pytest.mark.parametrize(
