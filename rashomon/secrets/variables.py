@@ -29,7 +29,7 @@ class UnclearSecret(Exception):
         self.secret = secret
 
 
-class _Part(NamedTuple):
+class _CommandPart(NamedTuple):
     """A part of a command that is within quotes, a here-document, or a name."""
 
     start: int
@@ -61,7 +61,7 @@ def with_variables(command: str, spans: Iterable[tuple[int, int]], variable_of: 
     """Replace parts of a command by the variables that have their text. Raises `UnclearSecret`."""
     parts = list(_quoted_parts(command))
     references, definitions = (_names(pattern, command) for pattern in (_REFERENCE, _DEFINITION))
-    expanded: set[_Part] = set()
+    expanded: set[_CommandPart] = set()
     replacement_by_span: dict[tuple[int, int], str] = {}
     for start, end in merged(spans):
         secret = command[start:end]
@@ -87,33 +87,33 @@ def with_variables(command: str, spans: Iterable[tuple[int, int]], variable_of: 
     return _replaced(command, replacement_by_span)
 
 
-def _names(pattern: re.Pattern[str], command: str) -> list[_Part]:
+def _names(pattern: re.Pattern[str], command: str) -> list[_CommandPart]:
     """Return the names of variables or functions. The shell expands nothing within a name."""
-    return [_Part(*match.span(match.lastindex or 0)) for match in pattern.finditer(command)]
+    return [_CommandPart(*match.span(match.lastindex or 0)) for match in pattern.finditer(command)]
 
 
-def _part_around(parts: Sequence[_Part], start: int, end: int) -> _Part | None:
+def _part_around(parts: Sequence[_CommandPart], start: int, end: int) -> _CommandPart | None:
     count = bisect(parts, start, key=lambda part: part.start)
     return parts[count - 1] if count and end <= parts[count - 1].end else None
 
 
-def _is_plain(secret: str, part: _Part | None, command: str) -> bool:
+def _is_plain(secret: str, part: _CommandPart | None, command: str) -> bool:
     """Return whether the shell leaves a secret as it was typed."""
     if part is None:
         return not re.search(r"""[\\$`"';&|<>()\s]""", secret)
     return not (re.search(r"[\\$`]", secret) if part.expands else command.endswith("$'", 0, part.start))
 
 
-def _quoted_parts(command: str) -> Iterator[_Part]:
+def _quoted_parts(command: str) -> Iterator[_CommandPart]:
     nesting: list[str] = []
     redirections: list[re.Match[str]] = []
     position = 0
     while token := (_SYNTAX_IN_DOUBLE_QUOTES if nesting[-1:] == ['"'] else _SYNTAX).search(command, position):
         if nesting[-1:] == ['"']:
-            yield _Part(position, token.start(), expands=True)
+            yield _CommandPart(position, token.start(), expands=True)
         position = token.end()
         if token.lastgroup == "single":
-            yield _Part(command.index("'", token.start()) + 1, position - 1)
+            yield _CommandPart(command.index("'", token.start()) + 1, position - 1)
         elif token.lastgroup == "delimiter":
             redirections.append(token)
         elif token[0] in ('"', "`", ")") and nesting[-1:] == [token[0]]:
@@ -124,11 +124,11 @@ def _quoted_parts(command: str) -> Iterator[_Part]:
             redirection = redirections.pop(0)
             word = _without_quotes(redirection["delimiter"])
             if last_line := re.compile(rf"^\t*{re.escape(word)}$\n?", re.MULTILINE).search(command, position):
-                yield _Part(position, last_line.start(), word == redirection["delimiter"], redirection)
+                yield _CommandPart(position, last_line.start(), word == redirection["delimiter"], redirection)
                 position = last_line.end()
 
 
-def _as_expanding(command: str, document: _Part, redirection: re.Match[str]) -> dict[tuple[int, int], str]:
+def _as_expanding(command: str, document: _CommandPart, redirection: re.Match[str]) -> dict[tuple[int, int], str]:
     """Return the replacements after which a here-document expands variables, but still has the same content."""
     special = re.compile(r"[\\$`]").finditer(command, document.start, document.end)
     escapes = {character.span(): f"\\{character[0]}" for character in special}
