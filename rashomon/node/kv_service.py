@@ -48,6 +48,7 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
             except Busy as busy:
                 return {"type": "fail", "error": str(busy)}
         outcome: dict[str, Any] = json.loads(reply)
+        replica.note_manual_operation(operation["f"], outcome["type"])
         return outcome
 
     def forward(leader: str, timeout_seconds: float) -> Response | None:

@@ -128,6 +128,7 @@ class Replica:
         self._provision_file = directory / "provision.json"
         self._journal_file = directory / "journal"
         self._action_log_file = directory / "acts.jsonl"
+        self._manual_write_marker = directory / "written-by-hand"
         self._began = time.monotonic()
         self._changing = threading.Lock()
 
@@ -170,10 +171,16 @@ class Replica:
                 action_log.note("newcomer" if provision.newcomer else "wiped", True)
                 action_log.close()
             remove_file(self._provision_file)
+            self._manual_write_marker.unlink(missing_ok=True)
             Journal.create(self._journal_file).close()
             self._save(provision, 1)
             self._clock = SkewableClock()
             self._run(resolved, 1)
+
+    def note_manual_operation(self, f: str, outcome: str) -> None:
+        """Remember whether a `/kv/KEY` request may have written a value. The harness does not erase such data."""
+        if f == "write" and outcome != "fail":
+            self._manual_write_marker.touch()
 
     def set_clock(self, offset_seconds: float, rate: float) -> None:
         """Skew the replica's clock. Raises `ValueError` for a rate that isn't above 0."""
@@ -205,6 +212,7 @@ class Replica:
             "uptime_seconds": round(time.monotonic() - self._began, 3),
             "clock": {"offset_seconds": self._clock.offset_seconds, "rate": self._clock.rate},
             "clock_seconds": self._clock.now(),
+            "has_manual_writes": self._manual_write_marker.exists(),
         }
         if running is not None:
             provision, runtime, _ = running

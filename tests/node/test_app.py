@@ -276,7 +276,7 @@ def test_status_describes_the_protocol_and_the_host(apps: ReplicaApps) -> None:
     host = status["host"]
     assert set(host) == {
         *("mailbox", "handled", "open_requests", "journal_bytes", "journal_records", "syncs", "role_seconds"),
-        *("uptime_seconds", "clock", "clock_seconds", "links"),
+        *("uptime_seconds", "clock", "clock_seconds", "links", "has_manual_writes"),
     }
     assert (host["journal_records"], host["syncs"], host["handled"], host["open_requests"]) == (1, 1, 1, 0)
     assert set(host["links"]) == {"n2", "n3"}

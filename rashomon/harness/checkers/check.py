@@ -46,7 +46,12 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
 from rashomon.harness.checkers.models.shared.convergence import has_final_marks
 from rashomon.harness.checkers.models.traits import load_part, traits_of
-from rashomon.harness.checkers.models.user_model import guard_model, model_by_name, model_from_class
+from rashomon.harness.checkers.models.user_model import (
+    AT_LEAST_ONCE_LIMIT,
+    guard_model,
+    model_by_name,
+    model_from_class,
+)
 from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import check_by_rules
 from rashomon.harness.checkers.run.conditions import require_operations
@@ -56,7 +61,6 @@ from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remar
 from rashomon.harness.checkers.text.other_keys import with_other_keys
 from rashomon.harness.checkers.text.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.unrecorded import check_what_was_recorded
-from rashomon.harness.checkers.value_suggestions import suggest_initial_value, suggest_redelivery
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.directories import is_history_of_maelstrom, is_history_of_run, read_run_settings
@@ -131,7 +135,7 @@ def check(
       `statistics["strongest"]` names the strongest of the three that holds. Not available for transactions.
     - `means`: what results and errors stand for, as in `{"NOT_FOUND": "null", "READONLY": "fail"}`. `*` matches any text.
     - `literal`: if true, the history is taken as recorded. By default, the verdict is `unknown` if a result, an error,
-      rounded times or unmarked final reads can be read in two ways that give different verdicts.
+      the first value of a key, rounded times or unmarked final reads can be read in two ways that give different verdicts.
 
     Raises `BadInput` if the history is unreadable or malformed, or if the model is faulty or does not match the
     history.
@@ -292,10 +296,8 @@ class _HistoryCheck:
                 return replace(result, verdict="unknown", sentence=doubt, findings=[])
         if self.model == AUTO and result.verdict == "violation" and not self.wants_order:
             result = suggest_eventual_model(result, record, chosen, self.limits, is_from_jepsen)
-        if self.initial is None and traits.has_initial_value:
-            suggest_initial_value(result, record, type(chosen), self.limits)
         if not is_run and not is_from_maelstrom:
-            suggest_redelivery(result)
+            _suggest_redelivery(result)
             if not self.is_literal:
                 result = self._under_other_readings(result, record, locate, chosen, is_from_jepsen)
         return add_maelstrom_remarks(result) if is_from_maelstrom else result
@@ -313,6 +315,10 @@ class _HistoryCheck:
         may_ignore_nil = is_from_jepsen and traits_of(model).has_initial_value and "null" not in self.meanings.values()
         if result.verdict == "violation" and may_ignore_nil:
             result = other_readings.doubt_nil_reads(result, record, run_checker)
+        if result.verdict == "violation" and self.initial is None and _may_have_other_initial_value(model, self.model):
+            result = other_readings.doubt_initial_value(
+                result, record, lambda value: run_checker(record, model=_make_model(type(model), value, None))
+            )
         return other_readings.doubt_final_reads(result)
 
     def _choose_model(
@@ -360,6 +366,17 @@ def _isolation_level(
     if model not in ISOLATION_LEVELS:
         raise BadInput(str(unknown_name("isolation level", model, ISOLATION_LEVELS)))
     return model
+
+
+def _suggest_redelivery(result: Result) -> None:
+    """Add a warning if a queue has delivered an element twice, which the service may allow."""
+    if any(finding.anomaly == "dequeued twice" for finding in result.findings):
+        result.statistics.setdefault("warning", f"the model `queue` allows no redelivery. {AT_LEAST_ONCE_LIMIT}")
+
+
+def _may_have_other_initial_value(model: Model, given: Model | type[Model] | str) -> bool:
+    """Return whether `initial` applies. A model object has its initial value from its constructor."""
+    return traits_of(model).has_initial_value and not isinstance(given, Model)
 
 
 def _needs_times(model: Model | type[Model] | str, consistency: str | None) -> bool:

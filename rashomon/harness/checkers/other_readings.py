@@ -5,6 +5,7 @@
     a read returns `NOT_FOUND`                      it returned null             --means
     a change returns `READONLY`                     it failed                    --means
     a read in a Jepsen history returns `nil`        its result is unknown        --nil-is-unknown
+    a value is read before any write to its key     it is the initial value      --initial
     most operations share one instant with others   the times were rounded
     the last reads have no mark                     they are not final
 
@@ -14,8 +15,10 @@ recorded reading.
 
 from __future__ import annotations
 
+import json
+import math
 import shlex
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from itertools import filterfalse
@@ -27,6 +30,7 @@ from rashomon.harness.checkers.models.shared.convergence import PRESUMES_FINAL_R
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.text.reading_notes import ROUNDED_TIMES
 from rashomon.harness.checkers.unrecorded import undecided
+from rashomon.harness.checkers.written_values import NO_VALUE, written_value
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats.jepsen import is_read_of_nil
 from rashomon.harness.history.formats.results import (
@@ -37,8 +41,8 @@ from rashomon.harness.history.formats.results import (
     with_null_results,
 )
 from rashomon.harness.history.functions import READS, RETURNS_VALUE, TAKES_ELEMENT, UPDATES
-from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations
-from rashomon.harness.history.values import show
+from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations, end_of
+from rashomon.harness.history.values import canonical, show
 from rashomon.harness.text import counted
 
 Meanings = Mapping[str, str]
@@ -202,6 +206,45 @@ def doubt_nil_reads(result: CheckResult, record: PairedOperations, check: _Check
         f"the history has a violation only if nil in {counted(count, 'read')} means that the register was empty: add "
         "--literal if it does, or --nil-is-unknown if the result is unknown, as in Knossos",
     )
+
+
+def doubt_initial_value(
+    result: CheckResult, record: PairedOperations, check_from: Callable[[Any], CheckResult]
+) -> CheckResult:
+    """Reconsider a violation, since the keys may not have started empty. `check_from` takes an initial value."""
+    value = _value_before_writes(record)
+    if value is None or check_from(value).verdict == "violation":
+        return result
+    return undecided(
+        result,
+        f"the history has no violation if every key starts with the value {show(value)}: add --initial "
+        f"{shlex.quote(json.dumps(value))} if it does, or --literal if the keys start empty",
+    )
+
+
+def _value_before_writes(record: PairedOperations) -> Any:
+    """Return a value that was seen before its key was changed, and before any client tried to write it, or None.
+
+    A failed write explains its value better than an initial value does, unless that is a usual default such as 0.
+    """
+    changed_at_by_key: dict[str, float] = {}
+    called_at_by_write: dict[tuple[str, Hashable], float] = {}
+    for operation in (*record.operations, *(failure for failure in record.failed if failure.value)):
+        if (value := operation.value if operation.f == "append" else written_value(operation)) is not NO_VALUE:
+            write = operation.key, canonical(value)
+            called_at_by_write[write] = min(operation.began, called_at_by_write.get(write, math.inf))
+        if operation.type == "ok" and operation.f not in READS and operation.result is not False:
+            changed_at = changed_at_by_key.get(operation.key, math.inf)
+            changed_at_by_key[operation.key] = min(end_of(operation), changed_at)
+    for operation in sorted(record.operations, key=end_of):
+        if operation.type != "ok" or operation.began > changed_at_by_key.get(operation.key, math.inf):
+            continue
+        is_swap = operation.f == "cas" and operation.result is not False
+        value = operation.value[0] if is_swap else operation.result if operation.f in READS else None
+        called_at = called_at_by_write.get((operation.key, canonical(value)), math.inf)
+        if value is not None and called_at > end_of(operation):
+            return value
+    return None
 
 
 def doubt_final_reads(result: CheckResult) -> CheckResult:

@@ -2,9 +2,10 @@
 
 The seed determines the times, the tasks and their replicas. The history records the end of each attempt::
 
-    {"process": "harness", "f": "maintenance", "task": "compact", "began": 12, "value": "compact on n2 succeeded"}
+    {"process": "harness", "f": "maintenance", "task": "compact", "began": 12, "succeeded": true, "value": "..."}
 
-A failure is no finding, because a fault may rightly prevent any task.
+An attempt that the end of the run has interrupted lacks `succeeded`. A failure is no finding, because a fault may rightly
+prevent any task. The checker `faults` decides whether a task that never succeeded makes the run `unknown`.
 """
 
 from __future__ import annotations
@@ -111,7 +112,7 @@ class Maintenance:
         error = perform_task(self._tasks[name], place, self._system, scripts, self._stopped)
         with self._lock:
             if not self._stopped.is_set():
-                self._record(name, place, error)
+                self._record(name, place, error, succeeded=not error)
 
     def _is_down(self, place: str) -> bool:
         try:
@@ -119,13 +120,12 @@ class Maintenance:
         except ClusterError:  # an upgrade is replacing the container
             return True
 
-    def _record(self, name: str, place: str, error: str) -> None:
+    def _record(self, name: str, place: str, error: str, **outcome: bool) -> None:
         began = self._pending.pop((name, place))
         self._errors_by_task[name].append(error)
         text = f"{name} on {place} failed: {error}" if error else f"{name} on {place} succeeded"
-        self._history.append(
-            {"type": "info", "process": HARNESS, "f": "maintenance", "task": name, "began": began, "value": text}
-        )
+        event = {"type": "info", "process": HARNESS, "f": "maintenance", "task": name, "began": began, "value": text}
+        self._history.append(event | outcome)
 
     def _report_failures(self) -> None:
         for name, errors in self._errors_by_task.items():

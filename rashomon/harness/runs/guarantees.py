@@ -47,7 +47,7 @@ from rashomon.harness.checkers.run.conditions import (
     causes_first,
     recorded_conditions,
 )
-from rashomon.harness.checkers.run.fault_evidence import UNTRACKED_FILES
+from rashomon.harness.checkers.run.fault_evidence import PARTLY_TESTED, UNTRACKED_FILES
 from rashomon.harness.checkers.run.final_reads import STOPPED_WAITING
 from rashomon.harness.checkers.run.invariants import ReportedViolations
 from rashomon.harness.checkers.run.liveness import Liveness
@@ -346,6 +346,9 @@ def _statistic(checks: Sequence[CheckResult], checker: str, name: str) -> list[s
 
 
 def _is_decided(check: CheckResult) -> bool:
-    if UNTRACKED_FILES in check.statistics:  # this concerns only the cells of power losses, which have their own rule
+    if check.statistics.keys() & {
+        UNTRACKED_FILES,
+        PARTLY_TESTED,
+    }:  # the cells of the faults concerned have their own rules
         return True
     return check.verdict != "unknown" and not check.statistics.get("undecided_keys")

@@ -165,8 +165,8 @@ class Description(BaseModel):
         default=[],
         description="The hosts outside a `compose` project whose data a test may change, as `host` or `host:port`, with `*` as "
         "a wildcard. Without an entry, connections to this machine and to outside databases, caches and brokers are blocked. "
-        "`localhost` allows `network_mode: host`, a path allows that mount or disk, and `image:NAME:TAG` allows a build to "
-        "replace that image.",
+        "`localhost` allows `network_mode: host`, a path allows that mount or disk, `/dev` allows `privileged`, and "
+        "`image:NAME:TAG` allows a build to replace that image.",
     )
     setup: str = Field(
         default="",

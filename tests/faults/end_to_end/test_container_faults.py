@@ -188,6 +188,20 @@ def test_a_power_loss_tears_an_append_in_a_volume(trial: Trial) -> None:
     assert trial.has_happened('"effective":true', "n1 has data/journal cut off in an append")
 
 
+@pytest.mark.parametrize(("target", "verdict"), [("n1", "unknown"), ("idle", "valid")])
+def test_a_power_loss_without_a_volume_is_unknown_if_the_service_has_data(
+    trial: Trial, target: str, verdict: str
+) -> None:
+    service = RESTRICTED | {"command": ["no-sync"], "volumes": ["shared:/data", "./missing:/certs:ro"]}
+    describe(trial, {}, ["store"])
+    project = {"services": {"store": service, "idle": service}, "volumes": {"shared": {}}}
+    (trial.folder / "compose.yml").write_text(json.dumps(project))
+    results = run(trial, [at(2, "kill", target=target, power=True)])
+    assert results["verdict"] == verdict, results["reason"]
+    assert ("n1:/data/journal" in results["reason"]) == (verdict == "unknown")
+    assert not (trial.folder / "missing").exists()
+
+
 def test_a_slow_disk_and_a_log_line_that_triggers_a_power_loss(trial: Trial) -> None:
     describe(trial, {"store": RESTRICTED}, ["store"])
     triggered = {"kill": {"power": True, "trigger": {"log": "stored /kv/"}, "first_seconds": 2, "for_seconds": 0.2}}

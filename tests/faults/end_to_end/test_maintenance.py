@@ -11,7 +11,7 @@ from tests.harness.systems.end_to_end.test_scripts import execute
 pytestmark = pytest.mark.slow
 
 
-def test_a_task_that_fails_or_hangs_is_only_noted(tmp_path, monkeypatch):
+def test_a_task_that_always_fails_makes_the_run_unknown(tmp_path, monkeypatch):
     monkeypatch.setattr(maintenance, "_PAUSE_SECONDS", (0.1, 0.1))
     tasks = {
         "command": {"run": ["sh", "-c", "echo $ME >> $HERE/done"]},
@@ -22,7 +22,7 @@ def test_a_task_that_fails_or_hangs_is_only_noted(tmp_path, monkeypatch):
     }
     selected = list(tasks)[:-1]
     result = execute(tmp_path, {"maintenance": tasks}, faults="none", maintenance=selected, duration_seconds=5)
-    assert result.verdict == "valid", result.reason
+    assert (result.verdict, "broken on n1 failed" in result.reason) == ("unknown", True), result.reason
     assert set((tmp_path / "done").read_text().split()) == {"n1"}
     events = [event for event in SavedHistory(result.directory / "history.jsonl") if event["f"] == "maintenance"]
     assert {event["task"] for event in events} == set(selected)

@@ -245,7 +245,8 @@ def test_a_class_is_a_model_if_it_needs_no_arguments() -> None:
 
 def test_an_initial_value() -> None:
     history = operations(("read", None, 0), ("cas", [0, 1], True))
-    assert check(history).verdict == "violation"
+    assert check(history).verdict == "unknown"
+    assert check(history, literal=True).verdict == "violation"
     assert check(history, initial=0).verdict == "valid"
     assert check(history, "register", initial=0).verdict == "valid"
     with pytest.raises(BadInput, match="`initial` has no effect on a model object"):
@@ -648,9 +649,9 @@ def test_a_violation_before_the_cut_is_certain(tmp_path: Path) -> None:
     stale = "0\t:invoke\t:read\tnil\n0\t:ok\t:read\t7\n"
     file = tmp_path / "history.txt"
     file.write_text(f"{stale}0\t:inv")
-    assert check(file).verdict == "violation"
+    assert check(file, literal=True).verdict == "violation"
     file.write_text(stale.removesuffix("\n"))
-    result = check(file)
+    result = check(file, literal=True)
     assert result.verdict == "unknown"
     assert snapshot("add a line break if the file is complete") in wording(result.sentence)
 

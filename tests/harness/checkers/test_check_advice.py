@@ -28,7 +28,7 @@ def serial(*calls: tuple[str, Any, Any]) -> list[dict[str, Any]]:
 
 def test_a_default_that_is_written_later_gets_the_advice_initial() -> None:
     history = serial(("read", None, 0), ("write", 7, None), ("write", 0, None))
-    assert "--initial 0" in check(history).findings[0].sentence
+    assert "--initial 0" in check(history, literal=True).findings[0].sentence
     assert check(history, initial=0)
     assert (
         "--initial" not in check(serial(("write", 7, None), ("read", None, 0), ("write", 0, None))).findings[0].sentence
@@ -36,16 +36,24 @@ def test_a_default_that_is_written_later_gets_the_advice_initial() -> None:
 
 
 def test_the_advice_initial_is_given_once_and_adds_no_stored_field() -> None:
-    result = check(serial(("read", None, 0), ("write", 7, None), ("write", 0, None)))
+    result = check(serial(("read", None, 0), ("write", 7, None), ("write", 0, None)), literal=True)
     assert "warning" not in result.statistics
     (stored,) = result.as_json()["findings"]
     assert list(stored) == ["checker", "anomaly", "sentence", "key", "operations", "prefix_end", "minimal"]
 
 
-def test_another_initial_value_is_suggested_only_if_it_explains_the_history() -> None:
-    calls = [("read", None, 100), ("write", 7, None), ("write", 100, None)]
-    assert "--initial 100" in check(serial(*calls)).statistics["warning"]
-    assert "warning" not in check(serial(*calls, ("read", None, 7))).statistics
+@pytest.mark.parametrize("first", [("read", None, 100), ("cas", [100, 5], True)])
+@pytest.mark.parametrize("last_value", [100, 8])
+@pytest.mark.parametrize("options", [{}, {"verdict_only": True}, {"consistency": "linearizable"}])
+def test_the_verdict_is_unknown_if_another_initial_value_explains_the_history(
+    first: tuple[str, Any, Any], last_value: int, options: dict[str, Any]
+) -> None:
+    calls = [first, ("write", 7, None), ("write", last_value, None)]
+    result = check(serial(*calls), **options)
+    assert (result.verdict, "--initial 100" in result.sentence) == ("unknown", True)
+    assert check(serial(*calls), initial=100, **options).verdict == "valid"
+    assert check(serial(*calls), literal=True, **options).verdict == "violation"
+    assert check(serial(*calls, ("read", None, 7)), **options).verdict == "violation"
 
 
 @pytest.mark.parametrize(

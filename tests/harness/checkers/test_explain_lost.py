@@ -314,5 +314,5 @@ def test_a_failed_write_that_was_called_after_the_value_was_seen_explains_nothin
         {"process": 0, "f": take, "result": 7, "call": 1, "return": 2},
         {"process": 1, "f": put, "value": 7, "call": 92, "return": 93, "type": "fail"},
     ]
-    findings = check(history, model).findings
+    findings = check(history, model, literal=True).findings
     assert findings and all(finding.anomaly != "failed write seen" for finding in findings)

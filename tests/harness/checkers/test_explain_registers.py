@@ -27,7 +27,7 @@ def findings(model: str, *rows: Row) -> list[Finding]:
         {"process": f"row {number}", "f": f, "value": value, "result": result, "call": call, "return": returned}
         for number, (f, value, result, call, returned) in enumerate(rows)
     ]
-    found = check(history, model).findings
+    found = check(history, model, literal=True).findings
     assert found
     for finding in found:
         named = set(re.findall(r"row \d+", finding.sentence))

@@ -64,6 +64,32 @@ def test_one_verified_fault_is_enough() -> None:
     assert [result.statistics[proof] for proof in ("verified", "ineffective", "unverified")] == [1, 1, 1]
 
 
+@pytest.mark.parametrize(
+    ("others", "verdict"),
+    [
+        (injected(1), "unknown"),
+        (injected(1) + injected(3, False, "pause"), "unknown"),
+        (injected(1)[:2], "valid"),  # still in effect
+        (injected(1) + injected(3, fault="disk-full"), "valid"),
+    ],
+)
+def test_each_kind_of_fault_has_to_take_effect_unless_it_was_masked(others: list[Event], verdict: str) -> None:
+    result = check(*injected(2, False, "disk-full"), *others)
+    assert (result.verdict, "disk-full #2: detail 2" in result.sentence) == (verdict, verdict == "unknown")
+
+
+@pytest.mark.parametrize(
+    ("succeeded_by_time", "verdict"),
+    [({3: False}, "unknown"), ({1: False, 3: False}, "unknown"), ({1: False}, "valid"), ({3: False, 4: True}, "valid")],
+)
+def test_a_maintenance_task_has_to_succeed_unless_a_fault_prevented_it(
+    succeeded_by_time: dict[int, bool], verdict: str
+) -> None:
+    attempt = {"type": "info", "process": "harness", "f": "maintenance", "task": "compact", "value": "compact on n1"}
+    attempts = [attempt | {"began": time, "time": time, "succeeded": ok} for time, ok in succeeded_by_time.items()]
+    assert check(*injected(1), *attempts).verdict == verdict
+
+
 def test_none_verified_is_unknown_and_says_why() -> None:
     result = check(*injected(1, effective=False), *injected(2, effective=None))
     assert result.verdict == "unknown"

@@ -85,7 +85,7 @@ def test_a_program_is_told_that_new_keys_read_as_null(model: str, operations: li
     for f, value, response in operations:
         event = {"process": 0, "f": f, "value": value}
         history += [{"type": "invoke", **event}, {"type": "ok", **event, **response}]
-    result = check(history, model)
+    result = check(history, model, literal=True)
     assert "--initial 0" in result.findings[0].sentence
     with patch("rashomon.harness.campaign.checks.run_checker", return_value=result):
         (of_program,) = run_checkers([Mock()], history, CheckOptions(is_maelstrom_program=True))

@@ -161,7 +161,7 @@ def test_the_strongest_model_of_the_examples(history: str, strongest: str | None
     levels = ["linearizable", "sequential", "causal"]
     holding = levels[levels.index(strongest) :] if strongest else []
     for level in levels:
-        result = check(rows_of(history), consistency=level)
+        result = check(rows_of(history), consistency=level, literal=True)
         assert result.statistics["strongest"] == holding[:1]
         assert (result.verdict, bool(result.findings)) == (
             ("valid", False) if level in holding else ("violation", True)

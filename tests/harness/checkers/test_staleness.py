@@ -203,3 +203,16 @@ def test_certain_and_possible_staleness_bound_the_true_staleness() -> None:
         assert result.statistics["stale"] <= sum(certain > 0 for certain, _ in stale), f"seed {seed}"
         informative += result.statistics["stale"] > 0
     assert informative > 500
+
+
+@pytest.mark.parametrize("name", ["staleness", "causal", "convergent"])
+def test_the_verdict_is_unknown_if_every_key_is_skipped(name: str) -> None:
+    operations = [("write", 1, None), ("read", None, 1), ("write", 1, None)]
+    history = [
+        {"type": kind, "process": 0, "f": f, "key": "x", "value": value, "result": result}
+        for f, value, result in operations
+        for kind in ("invoke", "ok")
+    ]
+    events = [{**event, "index": index, "time": index} for index, event in enumerate(history)]
+    assert CHECKERS[name]().check(events[:4], CheckOptions()).verdict == "valid"
+    assert CHECKERS[name]().check(events, CheckOptions()).verdict == "unknown"

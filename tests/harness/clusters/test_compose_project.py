@@ -117,6 +117,7 @@ def test_other_services_reach_a_replica_by_the_names_they_use(tmp_path: Path) ->
 
 
 def test_running_containers_are_left_alone(tmp_path: Path) -> None:
+    (tmp_path / "code").mkdir()
     made, seeds = project(tmp_path, n1="db1")
     assert "ports" not in made["services"]["web"]
     assert made["networks"] == {"inner": {"driver": "bridge"}}

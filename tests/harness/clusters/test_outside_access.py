@@ -10,7 +10,7 @@ from inline_snapshot import snapshot
 from pydantic import ValidationError
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.hosts.docker.outside_access import check_outside_access, warn_of_originals
+from rashomon.harness.clusters.hosts.docker.outside_access import check_outside_access
 from rashomon.harness.systems.compose.file import ComposeFile
 from rashomon.harness.systems.description import Description
 from tests.harness.clusters.test_compose_project import separate
@@ -155,9 +155,26 @@ def test_a_stage_is_not_an_image(tmp_path):
     assert check_outside_access(ComposeFile(tmp_path / "compose.yml", {"services": services}, [], {}), []) == []
 
 
-def test_a_missing_directory_is_named(tmp_path):
-    (warning,) = warn_of_originals(file_of(tmp_path, volumes=[f"{tmp_path}/certs:/certs:ro"]), [])
-    assert f"{tmp_path}/certs, which does not exist" in warning
+def test_a_missing_directory_is_replaced_by_an_empty_volume(tmp_path):
+    long_form = {"type": "bind", "source": f"{tmp_path}/keys", "target": "/keys", "read_only": True}
+    file = file_of(tmp_path, volumes=[f"{tmp_path}/certs:/certs:ro", long_form, f"{tmp_path}:/all:ro"])
+    project = separate(file.config, tmp_path, "api")[0]
+    (empty,) = project["volumes"]
+    expected = [f"{empty}:/certs:ro,nocopy", f"{empty}:/keys:ro,nocopy", f"{tmp_path}:/all:ro"]
+    assert project["services"]["api"]["volumes"] == expected
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"privileged": True},
+        {"post_start": [{"command": "true", "privileged": True}]},
+        {"device_cgroup_rules": ["b 8:* rmw"]},
+    ],
+)
+def test_access_to_all_disks_needs_an_entry(tmp_path, keys):
+    assert_changes_original(file_of(tmp_path, **keys), "/dev")
+    assert check_outside_access(file_of(tmp_path, privileged=False, device_cgroup_rules=["c 1:3 mr"]), []) == []
 
 
 @pytest.mark.parametrize("dockerfile", ["FROM shop-base\n", "FROM python\nCOPY --from=shop-base /a /a\n"])

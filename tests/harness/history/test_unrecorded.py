@@ -199,7 +199,7 @@ def test_other_names_of_the_replica(tmp_path: Path, name: str, as_events: bool) 
 
 
 def test_the_column_replica_outranks_node(tmp_path: Path) -> None:
-    result = check(save(tmp_path, "h.csv", "node,replica,f,result,call,return", "client-1,n2,read,7,0,1"))
+    result = check(save(tmp_path, "h.csv", "node,replica,f,result,call,return", "client-1,n2,read,7,0,1"), literal=True)
     assert (result.findings[0].operations[0]["replica"], result.statistics["read_as"]) == ("n2", "ignored: node")
 
 

@@ -1,7 +1,7 @@
 """The `faults` checker, which verifies that the faults took effect. A run whose faults had no effect proves nothing.
 
-The verdict is `valid` if a measurement verified at least one injection, or if no faults were configured. It is
-`unknown` if faults were configured and none was verified. The statistics look like this::
+The verdict is `valid` if a measurement verified at least one injection, or if no faults were configured, but
+`unknown` in the cases that `FaultsChecker` lists. The statistics look like this::
 
     {"injections": [{"number": 3, "fault": "kill", "targets": ["n1"], "roles": {"n1": "leader"}, "description": "...",
                      "proof": "verified", "detail": "...", "packets": "38 packets lost (n1->n2 38)",
@@ -28,6 +28,8 @@ from rashomon.harness.text import list_first
 
 UNTRACKED_FILES = "untracked_files"
 """The statistic that lists the data files which a power loss could not roll back, if only they make the verdict `unknown`."""
+PARTLY_TESTED = "is_partly_tested"
+"""The statistic that is true if only a kind of fault or a maintenance task that never worked makes the verdict `unknown`."""
 _MAX_LISTED = 3
 _PROOFS: tuple[Proof, ...] = ("verified", "ineffective", "unverified", "failed", "unfinished")
 
@@ -37,7 +39,8 @@ class FaultsChecker(Checker):
     were healed.
 
     The verdict is `unknown` if faults were configured but none could be verified, because such a run proves nothing.
-    It is also `unknown` if a power loss could not roll back a file that may have data.
+    It is also `unknown` if a kind of fault or a maintenance task never worked, and failed at least once while no
+    other fault was in effect, or if a power loss could not roll back a file that may have data.
     """
 
     name = "faults"
@@ -57,13 +60,51 @@ class FaultsChecker(Checker):
             verdict = "unknown"
             sentence = (
                 f"the power loss could not roll back {list_first(files, _MAX_LISTED)}, so a write that was never synced "
-                "would go unnoticed: keep the data in the replica's directory without direct I/O or memory mappings, or "
-                "test kills without `power`"
+                "would go unnoticed: keep the data in the replica's directory, or in a volume of its own, without "
+                "direct I/O or memory mappings, or test kills without `power`"
             )
+        if verdict == "valid" and (problem := _ineffective_fault(injections) or _failing_task(history, injections)):
+            statistics[PARTLY_TESTED] = True
+            verdict, sentence = "unknown", problem
         if failure := describe_failed_healings(injections):
             sentence += f"; {failure}"
         unmet = None if verdict == "valid" else TEST_SOUND
         return CheckResult(self.name, verdict, sentence, statistics=statistics, unmet=unmet)
+
+
+def _ineffective_fault(injections: Sequence[RecordedInjection]) -> str:
+    """Describe a kind of fault that never took effect, although no other fault masked one of its attempts."""
+    effective = {injection.fault for injection in injections if injection.had_effect or injection.proof == "unverified"}
+    for attempt in injections:
+        is_miss = attempt.proof in ("ineffective", "failed") and attempt.fault not in effective
+        if is_miss and not _is_masked(attempt.begun_at, attempt.ended or attempt.began, injections):
+            return (
+                f"{attempt.fault} never took effect, and no other fault explains that ({_title(attempt)}: "
+                f"{attempt.detail}): correct its options, make the run longer, or remove it"
+            )
+    return ""
+
+
+def _failing_task(history: Sequence[Event], injections: Sequence[RecordedInjection]) -> str:
+    """Describe a maintenance task that never succeeded, although no fault masked one of its attempts."""
+    attempts = [event for event in history if event.get("process") == HARNESS and "succeeded" in event]
+    successful = {attempt["task"] for attempt in attempts if attempt["succeeded"]}
+    for attempt in attempts:
+        if attempt["task"] not in successful and not _is_masked(attempt["began"], attempt["time"], injections):
+            return (
+                f"a maintenance task never succeeded, and no fault explains that ({attempt['value']}): correct the "
+                "task, make the run longer, or leave the task out of `maintenance`"
+            )
+    return ""
+
+
+def _is_masked(began: int, ended: int, injections: Sequence[RecordedInjection]) -> bool:
+    """Return whether a fault was in effect during a period. A replica that a disk fault has ended may stay down."""
+    return any(
+        fault.begun_at <= ended and (fault.ended is None or fault.exited or began <= fault.ended)
+        for fault in injections
+        if fault.may_have_had_effect
+    )
 
 
 def untracked_files(injections: Sequence[RecordedInjection]) -> list[str]:

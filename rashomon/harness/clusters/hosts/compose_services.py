@@ -29,7 +29,7 @@ from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, sav
 from rashomon.harness.clusters.hosts.docker.generated_file import GeneratedFile
 from rashomon.harness.clusters.hosts.docker.holder import PYTHON, network_holder
 from rashomon.harness.clusters.hosts.docker.image_files import unpack_service
-from rashomon.harness.clusters.hosts.docker.outside_access import OutsideAccess, check_outside_access, warn_of_originals
+from rashomon.harness.clusters.hosts.docker.outside_access import OutsideAccess, check_outside_access, warn_of_accesses
 from rashomon.harness.clusters.hosts.docker.start_steps import run_hooks
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
@@ -121,7 +121,7 @@ class Services(Host):
             raise ClusterError(f"{self._system.path} has {count} replicas, not {self._replica_count}")
         self.compose_file = file
         self.unguarded = check_outside_access(file, self.allowed_hosts)
-        self._warnings = warn_of_originals(file, self.unguarded)
+        self._warnings = warn_of_accesses(self.unguarded)
         self.instances = file.instances(self._replica_count, self._system.leader_role)
         self.services = file.service_map(self._replica_count, self._system.leader_role)
         record = self._children.record
@@ -196,7 +196,7 @@ class Services(Host):
         """Replace a stopped container by one that is defined with other options. The new container has the same volumes."""
         name = place.replica
         file = system.read_compose_file(place.shared)
-        warn_of_originals(file, check_outside_access(file, self.allowed_hosts))
+        warn_of_accesses(check_outside_access(file, self.allowed_hosts))
         self._generated.upgrade(name, file, system.new_image)
         if container := self._known(name):
             self._removed_logs[name] = self._timestamped_log(name)
@@ -422,7 +422,7 @@ class Services(Host):
         return self._interceptors.lose_unsynced(replica)
 
     def notes(self) -> list[str]:
-        return [*self._warnings, *self._interceptors.notes()]
+        return [*self._warnings, *self.real_disks.notes()]
 
     def empty(self, replica: str) -> WipeResult:
         self.real_disks.after_erasing(replica)

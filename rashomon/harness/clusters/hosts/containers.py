@@ -3,8 +3,9 @@
 Clusters of more than five replicas use docker-compose.nine.yml. A machine can have only one such cluster.
 
 Containers that are already running are reused, and are left running and healthy, with the service that they provided
-before the run. Other containers are started for the run and removed afterwards. The ports and the token are read from
-the containers, so that only docker-compose.yml defines them.
+before the run. They are rejected if the user has written values to them. Other containers are started for the run
+and removed afterwards. The ports and the token are read from the containers, so that only docker-compose.yml
+defines them.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from rashomon.harness.clusters.hosts.standing_service import StandingService
 from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
 from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.systems.control_port import read_status
 from rashomon.harness.systems.system import Place, System
 from rashomon.node.registry import UnknownName
 
@@ -75,9 +77,18 @@ class Containers(Host):
         if not self._repairs:
             self._record = ClusterRecord.begin("docker", **started.as_facts())
         # A cluster that stays up is healed as a whole, including the replicas that the run does not use.
-        wanted = {*self._parts, *(containers if self.outlives_run else ())}
+        wanted = {*self._parts, *containers}
         running = {part for part, container in containers.items() if container.state != "down"}
         self._bring_up(project, sorted(wanted - running))
+        if self._record and any(self._has_manual_writes(part) for part in wanted & containers.keys() - {TOXIPROXY}):
+            self._record.facts |= replace(
+                started, was_up=True
+            ).as_facts()  # so that closing keeps stopped containers too
+            self.outlives_run = False
+            raise ClusterError(
+                "the containers have values that were written through /kv, and a run would erase them: remove the "
+                "containers and their data with `rashomon down`, or use --cluster local"
+            )
         if self._record and self.outlives_run and (service := self._find_service(containers)):
             self._record.facts |= replace(started, service=service).as_facts()
             self._record.save()
@@ -92,6 +103,14 @@ class Containers(Host):
             lambda: bool(StandingService.of(first)) or not self.engine.container(container.id).running, READY_SECONDS
         )
         return StandingService.of(first)
+
+    def _has_manual_writes(self, replica: str) -> bool:
+        """Return whether a replica, which may still be starting, has values that the user wrote."""
+        containers = self.engine.containers()
+        (place,) = (place for place in places_of(containers) if place.replica == replica)
+        container_id = containers[replica].id
+        wait_until(lambda: bool(read_status(place)) or not self.engine.container(container_id).running, READY_SECONDS)
+        return bool((read_status(place) or {}).get("host", {}).get("has_manual_writes"))
 
     def _bring_up(self, project: str, parts: Sequence[str]) -> None:
         """Start the given services with the same token as the existing containers, and resume all paused containers."""

@@ -17,6 +17,7 @@ import socket
 import struct
 import subprocess
 import sys
+from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
@@ -40,7 +41,7 @@ from rashomon.harness.clusters.interception.volumes import MountedVolume, mount_
 from rashomon.harness.clusters.power import Loss, LostFile
 from rashomon.harness.clusters.replica_processes import environment_of, mount_namespace
 from rashomon.harness.clusters.tracing.activity import FileActivity
-from rashomon.harness.clusters.tracing.calls import end_of_trace
+from rashomon.harness.clusters.tracing.calls import end_of_trace, read_calls
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_line
 
@@ -139,12 +140,13 @@ class Interceptor:
         """
         self._traces_starts = True
         self.discard_trace()
-        if self._strace and self._volumes:
+        if self._strace:  # also without a volume, because the trace shows whether the service keeps data elsewhere
             with stopped_service() as pids:
                 if pids:
                     self._attach(pids)
 
     def _attach(self, pids: Sequence[int]) -> None:
+        _RECORD.mkdir(exist_ok=True)
         for volume in self._volumes:
             volume.begin_record()
         _EARLIER_CALLS.write_bytes(earlier_calls(pids))
@@ -216,6 +218,8 @@ class Interceptor:
                 raise ClusterError("some of its processes are still running")
             if tracer.returncode:
                 raise ClusterError(f"strace failed, and may have missed syncs ({_tracer_message()})")
+            if activity and not self._volumes:
+                deque(activity.observe(read_calls([_EARLIER_CALLS, _TRACE])), maxlen=0)
             for volume in self._volumes:
                 loss = volume.roll_back([_EARLIER_CALLS, _TRACE], only_failed, activity, partial)
                 activity = None  # all volumes have the same trace

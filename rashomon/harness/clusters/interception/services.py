@@ -45,8 +45,6 @@ class Interceptors:
         self._needs, self._directory, self._last_error = needs, directory, last_error
         self._connections: dict[str, _InterceptorConnection] = {}
         self._files: dict[str, _VolumeFiles] = {}
-        self._without_volumes: set[str] = set()
-        """The containers for which a power loss was only a kill."""
         self.disks = LocalDisks()
         self.disks.server = self if any(Interception.DISK_CALLS in need for need in needs.values()) else None
         self.clocks = ShiftedClocks(self) if any(Interception.CLOCKS in need for need in needs.values()) else None
@@ -109,12 +107,9 @@ class Interceptors:
             with suppress(ClusterError):  # the kill works without it
                 connection.request("freeze")
 
-    def lose_unsynced(self, name: str) -> int | None:
+    def lose_unsynced(self, name: str) -> int:
         if Interception.SYNCS not in self._needs.get(name, Interception(0)):
             raise ClusterError(f"{name} was started without tracing its syncs: list the power loss in a campaign")
-        if not self._files[name].has_own_volume:
-            self._without_volumes.add(name)
-            return None
         return self.disks.lose_unsynced(name)
 
     def request(self, request: str, **arguments: Any) -> Any:
@@ -128,11 +123,6 @@ class Interceptors:
         for name, connection in self._connections.items():
             if connection.request("has_failed"):
                 raise ClusterError(f"the call server of {name} has ended: {self._last_error(name)}")
-
-    def notes(self) -> list[str]:
-        names = ", ".join(sorted(self._without_volumes))
-        note = f"the power loss was only a kill for {names}, which has no volume of its own: {_USE_A_VOLUME}"
-        return [note, *self.disks.notes()] if names else self.disks.notes()
 
     def close(self) -> None:
         for connection in self._connections.values():
@@ -201,7 +191,7 @@ class _VolumeFiles:
     def crash(
         self, search: ValueSearch, loses_power: bool, partial: PartialWrites = NO_PARTIAL_WRITES
     ) -> tuple[power.Loss, ReplicaSurvey]:
-        if not self.has_own_volume:
+        if not (self.has_own_volume or loses_power):
             return power.Loss(0, {}), ReplicaSurvey()
         response = self._request("crash", **search._asdict(), loses_power=loses_power, partial=partial)
         files, *flags = response["survey"]

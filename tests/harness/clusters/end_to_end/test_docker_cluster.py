@@ -188,10 +188,7 @@ def test_a_cluster_that_was_not_up_is_taken_down_again() -> None:
 def test_a_cluster_that_was_up_stays_up_healed_and_healthy(already_up: dict[str, Container]) -> None:
     assert not api_responds()
     wait_for(all_healthy)
-    assert kv("PUT", "n1", 5) == kv("GET", "n3") == 5
-    with docker_cluster(3, BuiltinReplicas("primary-backup")):
-        pass
-    assert kv("GET", "n2") == 5, "only a run erases the data"
+    assert kv("GET", "n3") is None
     with Engine() as engine:
         engine.call("kill", already_up["n3"])
         engine.execute(already_up[TOXIPROXY], "/toxiproxy-cli", "delete", "client-to-n3")
@@ -210,6 +207,23 @@ def test_a_cluster_that_was_up_stays_up_healed_and_healthy(already_up: dict[str,
     assert "multi-paxos" in standing.describe("docker")[0]
     assert kv("GET", "n2") is None
     assert kv("PUT", "n3", 6) == kv("GET", "n1") == 6
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_run_does_not_erase_values_that_the_user_wrote(already_up: dict[str, Container], is_stopped: bool) -> None:
+    wait_for(all_healthy)
+    assert kv("PUT", "n3", 5) == 5
+    with Engine() as engine:
+        for container in already_up.values() if is_stopped else ():
+            engine.call("kill", container)
+    with (
+        pytest.raises(ClusterError, check=message_contains(snapshot("a run would erase them"))),
+        docker_cluster(1, BuiltinReplicas("primary-backup")),
+    ):
+        pass
+    wait_for(all_healthy)
+    assert kv("GET", "n2") == 5
 
 
 @pytest.mark.long

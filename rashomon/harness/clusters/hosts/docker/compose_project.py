@@ -21,10 +21,11 @@ from typing import Any, NamedTuple
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.built_images import private_names, use_private_image, without_publishing
 from rashomon.harness.files import exists_or_raise
-from rashomon.harness.in_runner import engine_path
+from rashomon.harness.in_runner import engine_path, is_in_runner
 from rashomon.harness.systems.compose.file import ComposeFile, Instance, Service
 
 NETWORK_SUFFIX = "-network"
+_EMPTY_VOLUME = "missing-directory"
 _NETWORK_KEYS = (
     *("networks", "hostname", "domainname", "extra_hosts", "links", "external_links"),
     *("dns", "dns_search", "dns_opt", "mac_address", "expose", "network_mode"),
@@ -219,6 +220,9 @@ def _with_copies(volume: Any, service: str, file: ComposeFile, volumes: dict[str
     """
     if str((mount := _parse_mount(volume)).source) in _ONLY_READ and mount.target:
         return f"{mount.source}:{mount.target}:ro"
+    if mount.target and not mount.is_written and _is_missing(mount.source, file):  # Docker would create it
+        volumes[_EMPTY_VOLUME] = {}
+        return f"{_EMPTY_VOLUME}:{mount.target}:ro,nocopy"
     path, target = _written_path(volume, file)
     if path is None or os.path.isfile(path):  # noqa: PTH113 (the user may be unable to enter its parent)
         return volume
@@ -227,6 +231,12 @@ def _with_copies(volume: Any, service: str, file: ComposeFile, volumes: dict[str
     volumes[name] = {}
     # A bind mount hides the image's files at its target, so Docker must not copy them into the volume.
     return f"{name}:{target}:nocopy" if exists(path) else f"{name}:{target}"
+
+
+def _is_missing(path: Path, file: ComposeFile) -> bool:
+    """Return whether the source of a mount is known not to exist. The runner container sees only the project's directory."""
+    is_visible = path.is_relative_to(file.path.parent) or not is_in_runner()
+    return path.is_absolute() and is_visible and _has_user_data(path, file) and not exists(path)
 
 
 def exists(path: Path) -> bool:

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.built_images import replaced_images
-from rashomon.harness.clusters.hosts.docker.compose_project import exists, is_users_path, original_mounts
+from rashomon.harness.clusters.hosts.docker.compose_project import is_users_path, original_mounts
 from rashomon.harness.errors import announce
 from rashomon.harness.systems.compose.file import ComposeFile
 from rashomon.harness.systems.compose.format import ENGINE_SOCKET
@@ -59,15 +59,9 @@ def check_outside_access(file: ComposeFile, allowed: Sequence[str]) -> list[Outs
     return accesses
 
 
-def warn_of_originals(file: ComposeFile, accesses: Sequence[OutsideAccess]) -> list[str]:
-    """Show and return a warning for each allowed access, and for each directory that Docker creates in the project."""
+def warn_of_accesses(accesses: Sequence[OutsideAccess]) -> list[str]:
+    """Show and return a warning for each allowed access."""
     warnings = [f"{access.service} {access.description}, and its effects there are not observed" for access in accesses]
-    warnings += [
-        f"{name} mounts {mount.source}, which does not exist, so Docker creates it as an empty directory"
-        for name in file.services
-        for mount in original_mounts(file, name)
-        if mount.source.is_relative_to(file.path.parent) and not exists(mount.source)
-    ]
     for warning in warnings:
         announce(warning)
     return warnings
@@ -82,6 +76,13 @@ def _changed_originals(file: ComposeFile) -> Iterator[OutsideAccess]:
             elif is_written and not _is_socket(source):
                 description = f"can write to {source} of this machine, which is not copied for the test"
                 yield OutsideAccess(name, str(source), description, "use `:ro` or a volume")
+        hooks = [*(service.get("post_start") or ()), *(service.get("pre_stop") or ())]
+        if any(keys.get("privileged") not in (None, False, "false") for keys in (service, *hooks)):
+            yield OutsideAccess(name, "/dev", "is `privileged`, and reaches the disks of this machine")
+        if any(
+            rule.startswith(("a", "b")) for rule in service.get("device_cgroup_rules") or ()
+        ):  # all, or block devices
+            yield OutsideAccess(name, "/dev", "has `device_cgroup_rules` for the disks of this machine")
         for device in service.get("devices") or ():
             path = device["source"] if isinstance(device, dict) else device.partition(":")[0]
             if _DISK.match(path) or Path(path).is_block_device():
