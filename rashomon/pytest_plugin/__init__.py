@@ -140,7 +140,9 @@ class _VerdictGuard:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
-        """Fail a test with the `campaign` marker that ignored its case. This is called only if the test's code passed."""
+        """Fail a test that ignored its case, or a violation in its cluster. This is called only if the test's code passed."""
+        if (clusters := getattr(item, "funcargs", {}).get("rashomon_cluster")) is not None:
+            clusters.assert_no_ignored_violation()
         if item.get_closest_marker("campaign") is None:
             return
         if (case := getattr(item, "funcargs", {}).get("rashomon_case")) is None:

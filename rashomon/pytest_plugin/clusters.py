@@ -32,6 +32,13 @@ class ClusterFactory:
         self._clusters.append(created)
         return created.__enter__()
 
+    def assert_no_ignored_violation(self) -> None:
+        """Check each cluster that the test has not checked, and raise `UnexpectedVerdict` for a violation."""
+        __tracebackhide__ = True
+        for created in self._clusters:
+            if created.is_unchecked and created.check().verdict == "violation":
+                created.check().assert_valid()
+
     def close(self) -> None:
         """Stop the clusters that are still running. The test can no longer use their verdicts, so this does not wait for
         them to recover.

@@ -220,6 +220,11 @@ class InteractiveCluster:
             self._result = ClusterResult(**vars(result), client_bugs=self._session.client_bugs)
         return self._result
 
+    @property
+    def is_unchecked(self) -> bool:
+        """Whether the cluster has run, and the program has not asked for its verdict."""
+        return self._session.has_started and self._result is None
+
     def stop(self) -> None:
         """Stop the cluster without the recovery and the final reads of `check`, as an exception in the `with` block does.
 

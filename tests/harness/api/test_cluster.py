@@ -17,7 +17,7 @@ from rashomon.harness.history.events import read_history
 from rashomon.harness.runs.replay import check_replayable
 from rashomon.harness.workloads.client_process import Result
 from rashomon.harness.workloads.manual_client import HomeSelector, ProcessNumbers
-from tests.harness.api.test_pytest_plugin import start_pytest
+from tests.harness.api.test_pytest_plugin import run_pytest, start_pytest
 from tests.support.trial import Trial, ended
 from tests.support.waiting import wait_for
 
@@ -146,6 +146,33 @@ def test_a_replica_that_crashes_by_itself_fails_the_assertion(tmp_path):
         wait_for(lambda: '"died"' in (cluster.directory / "history.jsonl").read_text())
     with pytest.raises(rashomon.UnexpectedVerdict, match=r"(?s)replica crashed: n1 crashed.*report: \S+report.html$"):
         cluster.check().assert_valid()
+
+
+UNCHECKED = """
+import os, signal
+from rashomon.harness.clusters.records import records
+
+def crash(cluster):
+    cluster.client(retry_seconds=60).write("x", 1).assert_ok()
+    (record,) = [record for record in records() if record.owner and record.owner.pid == os.getpid()]
+    os.kill(record.children["n1"].pid, signal.SIGSEGV)
+    while '"died"' not in (cluster.directory / "history.jsonl").read_text():
+        cluster.client("n1").read("x")
+
+def test_ignored(rashomon_cluster):
+    crash(rashomon_cluster("raft", replicas=1))
+
+def test_examined(rashomon_cluster):
+    crash(cluster := rashomon_cluster("raft", replicas=1))
+    assert cluster.check().verdict == "violation"
+"""
+
+
+@pytest.mark.long
+def test_the_fixture_fails_a_test_that_ignores_a_violation(tmp_path):
+    (tmp_path / "test_it.py").write_text(UNCHECKED)
+    output, _ = run_pytest(Trial(tmp_path))
+    assert "1 failed, 1 passed" in output and "test_ignored" in output and "replica crashed" in output
 
 
 INTERRUPTED = """
