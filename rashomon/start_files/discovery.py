@@ -46,11 +46,11 @@ class Discovery(NamedTuple):
 def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discovery:
     """Try the lines of `file` in the directory `project`. Raises `ClusterError` with the line that has failed."""
     notices = WaitNotices()
-    lessons = Lessons()
+    lessons = Lessons(list(pasted))
 
     def run_trial(hidden: Collection[Path]) -> LinesTrial:
         while True:
-            trial = LinesTrial(file, pasted, project, hidden, lessons)
+            trial = LinesTrial(file, project, hidden, lessons)
             with suppress(NewLesson):
                 trial.run(notices)
                 return trial

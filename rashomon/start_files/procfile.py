@@ -22,12 +22,14 @@ _MAX_CHARACTERS = 1_000_000
 _MAX_COMMANDS = 200
 _COMPOSE_SUFFIXES = (".yml", ".yaml", ".json")
 _DOCUMENT_SUFFIXES = (".md", ".markdown", ".rst", ".adoc", ".html")
-_PROCESS_NAME = re.compile(r"[\w.-]+:(?!//)\s*")
+_PROCESS_NAME = re.compile(r"[\w.-]+:(?!//|:)\s*")
 AFTER_EACH_START = "after each start"
 _LABEL = re.compile(rf"({AFTER_EACH_START}|restart +n\d+):\s*", re.IGNORECASE)
 _CONTINUATION = re.compile(r"\\[ \t]*$")
 _BACKGROUND = re.compile(r"(?<![&\\])\s*&$")
-_USE_OF_LAST_JOB = re.compile(r"[^&']*\$(?:!|\{!\})|\s*disown\b")
+_USE_OF_LAST_JOB = re.compile(r"[^;&'{\n]*\$(?:!|\{!\})|\s*disown\b")
+_USE_OF_EXIT_CODE = re.compile(r"[^;&|'{\n]*\$\?")
+_PLAIN_QUOTES = re.compile(r"""('[^']*'|"[^"]*")""")
 _COMPUTED_ASSIGNMENT = re.compile(r"(?:export +)?\w+=.*[$`]", re.DOTALL)
 _CONSOLE_PROMPT = re.compile(r"[A-Za-z\d][\w.:@-]*(?: \[[^]]*\]+(?: \w+)?|\[\d+\])?(?:[=(*!-]{1,2}#|[=(*!-]{0,2}>) +\S")
 """Matches a statement after a prompt such as `postgres=#`, `mysql>` or `127.0.0.1:6379>`."""
@@ -59,6 +61,8 @@ class PastedLine(NamedTuple):
     """Whether the line has a process name, as in a Procfile."""
     label: str = ""
     """`after each start`, or for example `restart n1`. A line with a label has no place in the order of the lines."""
+    uses_last_job: bool = False
+    """Whether the line ends with a command that expects it to have set `$!`."""
 
 
 def has_start_lines(path: Path) -> bool:
@@ -78,7 +82,8 @@ def read_start_lines(path: Path) -> list[PastedLine]:
     if path.suffix.lower() in _DOCUMENT_SUFFIXES or path.stem.lower() == "readme":
         raise BadInput(f"{path} is a document, and commands are not picked out of prose: {_ADVICE}")
     originals = _read_text(path).replace("\r\n", "\n").split("\n")
-    texts = list(map(as_typed, originals))
+    texts = list(map(_outside_quotes_as_typed, originals))
+    is_quotation = all(text.lstrip().startswith((">", _FENCE)) for text in texts if text.strip())
     lines: list[PastedLine] = []
     beginnings: set[tuple[str, ...]] | None = None
     """The first words of the commands, if the file has prompts."""
@@ -89,6 +94,8 @@ def read_start_lines(path: Path) -> list[PastedLine]:
         index += 1
         location = f"{path}:{index}"
         prompt, start = split_prompt(without_list_mark(texts[index - 1]))
+        if prompt == ">" and not (beginnings or is_quotation):  # it empties a file
+            prompt, start = "", texts[index - 1].strip()
         label = _LABEL.match(start)
         if _CONSOLE_PROMPT.match(start) and not prompt:
             raise BadInput(f"{location}: this line was typed into a console, and not into the shell: {CONSOLE_ADVICE}")
@@ -100,7 +107,8 @@ def read_start_lines(path: Path) -> list[PastedLine]:
         if not start or start.startswith(("#", _FENCE)) or _HEADING.fullmatch(start):
             continue
         name = label or _PROCESS_NAME.match(start)
-        command, further_lines = _complete(location, start[name.end() :] if name else start, originals[index:])
+        first_line = start[name.end() :] if name else start
+        command, further_lines = _complete(location, first_line, originals[index:], has_prompt=bool(prompt))
         if not command:
             raise BadInput(f"{location}: `{start}` has no command: {_ADVICE}")
         if label:
@@ -117,6 +125,26 @@ def read_start_lines(path: Path) -> list[PastedLine]:
     return _with_own_path(path, lines)
 
 
+def _outside_quotes_as_typed(text: str) -> str:
+    """Undo the typography of a line. A word processor would not have left the plain quotes around a part of it."""
+    return "".join(part if index % 2 else as_typed(part) for index, part in enumerate(_PLAIN_QUOTES.split(text)))
+
+
+def separate_commands(line: PastedLine) -> list[PastedLine]:
+    """Return a line for each command of a list such as `a && b`, or nothing if that would change what bash does."""
+    texts = [command.text for command in commands_of(line.command)]
+    between = line.command
+    for text in texts:
+        between = between.replace(text, "", 1)
+    is_nested = bool(between.strip(" ;&\n"))
+    is_bound = (
+        line.is_named or re.search(r"\$[!?]|\|\|", line.command) or ("&&" in between and line.command.endswith("&"))
+    )
+    if len(texts) < 2 or is_nested or is_bound:
+        return []
+    return [line._replace(command=text.strip()) for text in texts if text.strip()]
+
+
 def _prompted_commands(texts: Sequence[str]) -> list[str]:
     """Return the commands that follow a prompt. In a script that bash accepts, a here-document has no prompts."""
     prompts = [split_prompt(text.strip()) for text in texts]
@@ -129,8 +157,10 @@ def _prompted_commands(texts: Sequence[str]) -> list[str]:
 
 def _append(lines: list[PastedLine], line: PastedLine) -> None:
     """Append a line, with other line breaks where that changes nothing in bash, but is needed with a shell for each line."""
-    if lines and not lines[-1].label and _USE_OF_LAST_JOB.match(line.command):  # `$!` cannot be set
-        lines[-1] = lines[-1]._replace(command=f"{lines[-1].command}\n{line.command}")
+    uses_job = bool(_USE_OF_LAST_JOB.match(line.command))
+    if lines and not lines[-1].label and (uses_job or _USE_OF_EXIT_CODE.match(line.command)):  # neither can be set
+        command = f"{lines[-1].command}\n{line.command}"
+        lines[-1] = lines[-1]._replace(command=command, uses_last_job=uses_job or lines[-1].uses_last_job)
         return
     while _COMPUTED_ASSIGNMENT.match(line.command):  # a restart must not compute the value again
         first = commands_of(line.command)[0].text
@@ -149,10 +179,15 @@ def _beginning(command: str, words: int) -> tuple[str, ...]:
 
 def _with_own_path(path: Path, lines: list[PastedLine]) -> list[PastedLine]:
     """Let `$0` name the file, if a script uses its own path. `BASH_SOURCE` cannot be set, so it becomes `$0`."""
-    if not any(_OWN_PATH.search(re.sub(r"'[^']*'", "", line.command)) for line in lines):
+    if not any(_OWN_PATH.search(re.sub(r"'[^']*'", "", line.command.partition("<<")[0])) for line in lines):
         return lines
     setting = PastedLine(lines[0].number, f"BASH_ARGV0={shlex.quote(f'./{os.path.relpath(path)}')}")
-    return [setting, *(line._replace(command=_BASH_SOURCE.sub("0", line.command)) for line in lines)]
+    return [setting, *(line._replace(command=_with_argument_zero(line.command)) for line in lines)]
+
+
+def _with_argument_zero(command: str) -> str:
+    start, operator, here_document = command.partition("<<")
+    return _BASH_SOURCE.sub("0", start) + operator + here_document
 
 
 def env_file_of(lines: Sequence[PastedLine]) -> str:
@@ -179,11 +214,13 @@ def _read_text(path: Path) -> str:
     return text
 
 
-def _complete(location: str, command: str, following: Sequence[str]) -> tuple[str, int]:
+def _complete(location: str, command: str, following: Sequence[str], has_prompt: bool) -> tuple[str, int]:
     """Append lines from `following` until bash would run the command. Returns it, and the number of those lines."""
     used = 0
     while _CONTINUATION.search(command) and not syntax_error_of(f"{command.rstrip()[:-1]} \\\n&& :"):
-        rest = re.sub(r"^> ", " ", as_typed("".join(following[used : used + 1])))  # the prompt of a continued line
+        rest = _outside_quotes_as_typed("".join(following[used : used + 1]))
+        if has_prompt:
+            rest = re.sub(r"^> ", " ", rest)  # the prompt of a continued line
         start = _CONTINUATION.sub("", command)
         separator = " " if start[-1:].isspace() or rest[:1].isspace() else ""
         command = start.rstrip() + separator + rest.strip()

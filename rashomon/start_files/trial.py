@@ -41,10 +41,11 @@ from rashomon.harness.systems.system import System
 from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact
 from rashomon.start_files import erlang
-from rashomon.start_files.procfile import CONSOLE_ADVICE, PastedLine, env_file_of
+from rashomon.start_files.procfile import CONSOLE_ADVICE, PastedLine, env_file_of, separate_commands
 from rashomon.start_files.trial_input import TrialInput
 from rashomon.start_files.whole_clusters import SeveralServers, has_listening_child, line_of_server
 from rashomon.start_lines.data_paths import ChangedPaths
+from rashomon.start_lines.executables.neighbors import ReplicaUsage
 from rashomon.start_lines.network import SharedLocalhost
 from rashomon.start_lines.order import RETRY_SECONDS
 from rashomon.start_lines.repeated_starts import CHANGING_VALUE_ADVICE, OfflineStarts
@@ -69,7 +70,7 @@ _PORT = re.compile(r"(?<!\d)\d{4,5}(?!\d)")
 _REDIRECTION = re.compile(r"""(?<![<>])>>?\s*(?!&)[^\s;&|'"]+""")
 _CD = re.compile(r"(?:^|[;&\n])\s*(?:cd|pushd)\s")
 _TWO_LINES = "stop the server on one line, and start it on the next"
-_WAIT = re.compile(r"wait\b[^;&|\n]*")
+_WAIT = re.compile(r"wait( [^;&|\n]*)?")
 _STOP_CODES = (0, *(128 + number for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGKILL, signal.SIGTERM)))
 """The exit codes of a server that was told to stop."""
 _MAX_SERVER_LINE = 50_000
@@ -78,16 +79,21 @@ _MAX_SERVER_LINE = 50_000
 
 @dataclass
 class Lessons:
-    """What earlier trials have found out too late. Lines are given by their position among the pasted lines."""
+    """What earlier trials have found out too late. Lines are given by their position in `lines`."""
 
+    lines: list[PastedLine]
     late: set[int] = field(default_factory=set)
     """The replicas' lines that end some time after their server listens."""
     temporary: set[int] = field(default_factory=set)
     """The steps that start a server and stop it again."""
     held: set[int] = field(default_factory=set)
-    """The replicas' lines whose server a later line may stop."""
+    """The replicas' lines whose server a later line may stop, or that have to start without the other replicas' files."""
     restarts: dict[int, StartLine] = field(default_factory=dict)
     """The lines that start a replica's server again, each with its key `starts` or `files_of`."""
+
+    def split(self, position: int, parts: Sequence[PastedLine]) -> None:
+        """Replace a line with its commands. No trial has come beyond it."""
+        self.lines[position : position + 1] = parts
 
 
 class NewLesson(Exception):
@@ -129,9 +135,8 @@ class _UnknownSystem(System):
 class LinesTrial:
     """One start of all lines. Each line starts as the next replica, and gives that name back if it is a step."""
 
-    def __init__(
-        self, file: Path, pasted: Sequence[PastedLine], project: Path, hidden: Collection[Path], lessons: Lessons
-    ) -> None:
+    def __init__(self, file: Path, project: Path, hidden: Collection[Path], lessons: Lessons) -> None:
+        pasted = lessons.lines
         self.hidden = hidden
         self.lines: list[StartLine] = []
         self.paths = ChangedPaths()
@@ -149,6 +154,8 @@ class LinesTrial:
         self._position_by_replica: dict[str, int] = {}
         self._foreground_lines: dict[int, tuple[str, LineScript]] = {}
         """The replica and the script of each line that seemed not to end, by its position."""
+        self._dependent_lines: set[int] = set()
+        """The replicas' lines that have written to a directory of an earlier replica, which they lack in a run."""
         self._held: dict[str, HeldReplica] = {}
         self._stopped_earlier: set[str] = set()
         """The held replicas that had no server when the current line began."""
@@ -200,6 +207,9 @@ class LinesTrial:
                 self._try_line(pasted)
         if not self._pasted_by_replica:
             raise ClusterError(f"every line of {self._file} has ended: add the commands that start the replicas")
+        if self._dependent_lines:
+            self._lessons.held |= self._dependent_lines
+            raise NewLesson
         self._wait(self._settles_idly, LINE_SECONDS)
         self._reject_stopped_servers()
         self._wait_for_joins()
@@ -261,10 +271,10 @@ class LinesTrial:
             output = self._children.end_of_log(name)
             if command := as_own_user(pasted.command, output, self.lines):
                 pasted = pasted._replace(command=command)
-            elif code == 1 and not (output or self._pasted_by_replica or self._is_tolerated(pasted)):
+            elif code == 1 and not (output or self._pasted_by_replica) and self._may_ignore_failure(pasted):
                 pasted = pasted._replace(command=f"{pasted.command}\ntrue")  # such as `[ -z "$A" ] && A=1`
             elif not self._pasted_by_replica or self._hint(name, code) or waited_seconds > LINE_SECONDS:
-                raise self._error_after_exit(name, pasted, "" if output else "; if that is expected, append `|| true`")
+                raise self._error_after_exit(name, pasted, "; if that is expected, append `|| true`")
             else:
                 time.sleep(RETRY_SECONDS)
                 waited_seconds = time.monotonic() - began
@@ -279,12 +289,14 @@ class LinesTrial:
         if waited_seconds:  # a run repeats only steps
             self.lines.insert(-1, StartLine(run=f"sleep {math.ceil(waited_seconds) + 1}"))
 
-    @staticmethod
-    def _is_tolerated(pasted: PastedLine) -> bool:
-        """Return whether a line's failure is already ignored, or may have an explanation that was redirected."""
-        return pasted.command.endswith("\ntrue") or bool(_REDIRECTION.search(pasted.command.replace("/dev/null", "&")))
+    def _may_ignore_failure(self, pasted: PastedLine) -> bool:
+        """Return whether `true` can follow a line that has failed silently, without hiding a message or the exit code."""
+        is_redirected = bool(_REDIRECTION.search(pasted.command.replace("/dev/null", "&")))
+        is_examined = any("$?" in line.run and line.is_shell_setting for line in self.lines)  # by a function
+        return not (pasted.command.endswith("\ntrue") or is_redirected or is_examined)
 
     def _finish_step(self, name: str, pasted: PastedLine) -> None:
+        self._reject_lost_state(name, pasted)
         has_exited = not self._script.has_ended  # with `exit` or `exec`
         self._keep_as_step(name)
         self._last_step = pasted
@@ -303,13 +315,32 @@ class LinesTrial:
         self._settle(_LINE_SETTLE_SECONDS)
         if not pasted.is_named:
             self._await_end_of_line(replica, pasted)
-        if neighbors := self._neighbors:
-            neighbors.detach()
-            self._wait(lambda: neighbors.use is not None, LINE_SECONDS)
-            if neighbors.use:
-                advice = "do that on a line of its own, or give each replica its own files"
-                self._fail(replica, pasted, f"starts a server and {neighbors.use}: {advice}")
+        if self._reject_uses(replica, pasted).has_used_directory:
+            self._dependent_lines.add(self._position)
+        self._reject_lost_state(replica, pasted)
         self._require_same_values(replica, pasted, start_seconds)
+
+    def _reject_uses(self, name: str, pasted: PastedLine, owner: str | None = None) -> ReplicaUsage:
+        """Reject a line that starts a server, and acts on any replica but its `owner`. Only a step can do that in a run."""
+        neighbors = self._neighbors
+        assert neighbors is not None
+        neighbors.detach()
+        if not self._wait(lambda: neighbors.usage is not None, LINE_SECONDS) or neighbors.usage is None:
+            raise self._error_after_exit(name, pasted)
+        uses = {**{replica: f"signals {replica}" for replica in neighbors.signalled}, **neighbors.usage.use_by_replica}
+        if owner and neighbors.usage.edited_file:
+            uses[""] = f"changes {neighbors.usage.edited_file}"
+        for replica in sorted(uses.keys() - {owner}):
+            advice = "do that on a line of its own, or give each replica its own files"
+            self._fail(name, pasted, f"starts a server and {redact(uses[replica])}: {advice}")
+        return neighbors.usage
+
+    def _reject_lost_state(self, name: str, pasted: PastedLine) -> None:
+        """Reject a line that relies on something that cannot pass from one shell to the next."""
+        if pasted.uses_last_job and self._script.has_mark("no job"):
+            self._fail(name, pasted, "is followed by `$!`: move that directly after the line that starts the job")
+        if self._script.has_mark("open descriptor"):
+            self._fail(name, pasted, "opens a descriptor that later lines would lack: redirect each command instead")
 
     def _await_end_of_line(self, replica: str, pasted: PastedLine) -> None:
         """Wait for the end of a line whose server listens, unless that server is in the foreground."""
@@ -414,7 +445,11 @@ class LinesTrial:
         owners = sorted(newly_stopped) or [name for name, own in ports_by_stopped.items() if set(own) & set(ports)]
         if len(owners) > 1:
             self._fail(owners[0], pasted, f"restarts {' and '.join(owners)}: write a line for each replica")
+        if owners and newly_stopped and (parts := separate_commands(pasted)):
+            self._lessons.split(self._position, parts)
+            raise NewLesson
         if owners:
+            self._reject_uses(self._next_name, pasted, owners[0])
             key = "files_of" if newly_stopped else "starts"
             self._lessons.restarts[self._position] = StartLine.model_validate({"run": pasted.command, key: owners[0]})
             raise NewLesson
@@ -667,10 +702,11 @@ class LinesTrial:
     def _error_after_exit(self, replica: str, pasted: PastedLine, advice: str = "") -> ClusterError:
         child = self._children.get(replica)
         assert child is not None
-        hint = self._hint(replica, child.returncode) or advice
+        hint = self._hint(replica, child.returncode)
         output = self._output(replica)
-        if not (output or hint) and (redirection := _REDIRECTION.search(pasted.command)):
-            hint = f"; remove `{redirection[0]}` to see why"
+        if not (output or hint):
+            redirection = _REDIRECTION.search(pasted.command)
+            hint = f"; remove `{redirection[0]}` to see why" if redirection else advice
         problem = f"exited with code {child.returncode}{output}{hint}"
         return ClusterError(f"{self._describe(pasted)} {problem}", replica=replica)
 

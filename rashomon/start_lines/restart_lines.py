@@ -16,7 +16,7 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.systems.start_lines.commands import commands_of, without
 from rashomon.harness.systems.start_lines.lines import latest_start_of
-from rashomon.harness.systems.start_lines.scripts import LineScript
+from rashomon.harness.systems.start_lines.scripts import LineScript, without_later_commands
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact
@@ -54,10 +54,12 @@ class RestartLines:
         if replica not in self._repeatable:
             self._require_same_values(replica, system, index)
         self._experiment(replica, system, line)
-        if not (cleanup := self._cleanups.get(replica)):
-            return line
-        unlocking = shlex.join(["rm", "-f", *sorted(map(str, cleanup.locks))])
-        return f"{unlocking}\n{without(line, cleanup.skipped)}"
+        if cleanup := self._cleanups.get(replica):
+            unlocking = shlex.join(["rm", "-f", *sorted(map(str, cleanup.locks))])
+            line = f"{unlocking}\n{without(line, cleanup.skipped)}"
+        if system.description.start[index].background:
+            return without_later_commands(line, system.line_of(replica).ports)
+        return line
 
     def has_cleanup(self, replica: str) -> bool:
         return replica in self._cleanups

@@ -21,7 +21,7 @@ from rashomon.harness.clusters.executables.listening_ports import read_listeners
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.start_lines.scripts import LIBRARY, RUN_FILE, SHELL_DIRECTORY, LineScript
 from rashomon.start_lines.executables.borrowed_files import ReplicaView
-from rashomon.start_lines.executables.neighbors import MAX_MESSAGE_BYTES
+from rashomon.start_lines.executables.neighbors import MAX_MESSAGE_BYTES, ReplicaUsage
 from rashomon.start_lines.executables.stand_ins import ReplicaProcess
 
 _EXECUTABLES = Path(__file__).resolve().with_name("executables")
@@ -32,7 +32,8 @@ _HOLD = f"""set -m; exec 9<"$0"
 while read -ru 9 script; do
     (bash -c '{RUN_FILE}' "$script"; code=$?; echo $code >"$script.code"; exit $code) 9<&- &
 done
-set +m; wait $! 2>/dev/null"""
+sync -f .; set +m; wait $! 2>/dev/null"""
+"""The program of a `HeldReplica`. Its lines' files count as synced, like those of any step."""
 
 
 def is_own_process(pid: int) -> bool:
@@ -48,8 +49,8 @@ class Neighbors:
     def __init__(self, children: Children, replicas: Collection[str]) -> None:
         self.signalled: set[str] = set()
         """The replicas to which the line has sent a signal."""
-        self.use: str | None = None if replicas else ""
-        """Once `detach` has taken effect, what the line has used of the replicas."""
+        self.usage: ReplicaUsage | None = None if replicas else ReplicaUsage({}, "", False)
+        """What the line has done to the replicas. It is set when the line has ended, or `detach` has taken effect."""
         self._children = children
         self._replicas = replicas
         self._config = children.directory.resolve() / SHELL_DIRECTORY / f"neighbors-{secrets.token_hex(8)}"
@@ -88,10 +89,10 @@ class Neighbors:
                     with suppress(ProcessLookupError):
                         os.kill(pid, message[1])
                 self._socket.send(b".")
-            self.use = message
+            self.usage = ReplicaUsage(**message)
 
     def detach(self) -> None:
-        """Ask that the line be separated from the replicas. `serve` then sets `use`."""
+        """Ask that the line be separated from the replicas. `serve` then sets `usage`."""
         self._config.with_suffix(".detach").touch()
 
     def close(self) -> None:

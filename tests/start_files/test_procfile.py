@@ -77,6 +77,10 @@ def test_a_command_without_its_prompt_is_not_dropped_as_output(content: str, num
         "cd one &&\n  ./kv",
         "cat > kv.conf <<END\n# port\nport: 1\nEND",
         "./kv &",
+        "> kv.conf",
+        "log::info() {\n  echo $? $!\n}",
+        'echo "name \u201cx\u201d"',
+        "cat > a <<'END'\n${BASH_SOURCE[0]}\nEND",
         "./kv # no \\",
         "./kv 'a \\\n  b'",
         "cat > a <<'END'\n$ \u201cprice\u201d \\\nmysql> x\n  \u2013a\nEND",
@@ -118,6 +122,11 @@ def test_a_script_knows_its_own_path(setting: str) -> None:
     ("content", "commands"),
     [
         ("./kv &\nALL+=($!)\ndisown\necho '$!'", ["./kv &\nALL+=($!)\ndisown", "echo '$!'"]),
+        (
+            "grep -q a b\nif [ $? = 0 ]; then :; fi\na; echo $?",
+            ["grep -q a b\nif [ $? = 0 ]; then :; fi", "a; echo $?"],
+        ),
+        ("./kv \\\n> log &", ["./kv > log &"]),
         ("A=$(mktemp -d); B=`date`; ./kv $A &", ["A=$(mktemp -d)", "B=`date`", "./kv $A &"]),
         ("A=$(a; b) ./kv; true\nB=$(b) && ./kv &", ["A=$(a; b) ./kv; true", "B=$(b) && ./kv &"]),
     ],

@@ -86,12 +86,16 @@ class BorrowedFiles:
     def __init__(self, layer: str, replicas: Sequence[ReplicaView], notes: Path) -> None:
         self.inode_by_path: dict[str, int] = {}
         """The files of replicas that are linked into the step's view."""
+        self.owner_by_path: dict[str, str] = {}
+        """The replica of each file that has been linked."""
         self.mounted: set[str] = set()
         self._layer = layer
         self._replicas = replicas
         self._notes = notes
         self._common = {path: version for path, (version, _) in _scan(layer).items()}
         """The entries that the steps have given to all replicas."""
+        self.has_used_directory = False
+        """Whether the step has written to a directory that a replica has created."""
         self._directories: set[str] = set()
         """The directories of replicas that were created in the step's view."""
         self._originals: dict[str, Path | None] = {}
@@ -140,6 +144,7 @@ class BorrowedFiles:
         self._set_aside(path)
         self._link(Path(replica.layer + path), path)
         self.inode_by_path[path] = inode
+        self.owner_by_path[path] = Path(replica.layer).name
         if path in replica.locked_paths or (stat.S_ISSOCK(version.mode) and replica.is_listening):
             _mount_from(replica.mounts, path)
             self.mounted.add(path)
@@ -172,7 +177,9 @@ class BorrowedFiles:
             for path, (version, inode) in entries.items()
             if version not in (self._common.get(path), _WHITEOUT) and self.inode_by_path.get(path) != inode
         } - self._directories
-        changed |= {str(parent) for path in changed for parent in Path(path).parents} & self._directories
+        if used := {str(parent) for path in changed for parent in Path(path).parents} & self._directories:
+            changed |= used
+            self.has_used_directory = True
         copies = []
         for path in sorted(changed):
             version, _ = entries[path]

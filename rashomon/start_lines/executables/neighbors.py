@@ -13,8 +13,9 @@ This file runs below `inside.py`, and imports only the standard library and its 
     replicas    the fields of a `ReplicaView` for each replica
     processes   the fields of a `ReplicaProcess` for each of their processes
     harness     a socket on which this process sends `[PIDFD, SIGNAL]`, and waits until the harness has sent the signal
-    detach      a file that the harness creates if the line turns out to be a replica. The line then gets its private view back,
-                and this process sends a string that says what the line has used of other replicas, or is empty
+    detach      a file that the harness creates if the line turns out to be a replica. The line then gets its private view back
+
+When the line has ended or is detached, this process sends the fields of its `ReplicaUsage` to the harness.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ import ctypes
 import fcntl
 import json
 import os
+import re
 import select
 import socket
 import struct
@@ -40,7 +42,7 @@ else:
     import borrowed_files
     import stand_ins
 
-MAX_MESSAGE_BYTES = 8192
+MAX_MESSAGE_BYTES = 65_536
 _PULL_SECONDS = 0.1
 _SET_MODE_FILTER, _NEW_LISTENER, _NOTIFY, _ALLOW = 1, 8, 0x7FC00000, 0x7FFF0000
 _LOAD_WORD, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
@@ -48,6 +50,16 @@ _RECEIVE, _SEND, _CONTINUE = 0xC0502100, 0xC0182101, 1
 _NOTIFICATION = struct.Struct("QIIiIQ6Q")
 _EVENT = struct.Struct("iIII")
 _IN_ACCESS = 1
+
+
+class ReplicaUsage(NamedTuple):
+    """What a line has done that only a step can do."""
+
+    use_by_replica: dict[str, str]
+    """A phrase such as `reads /data/id, which n1 has written`. The key is empty if the replica is not known."""
+    edited_file: str
+    """A file that the line has changed before it sent a signal."""
+    has_used_directory: bool
 
 
 class _Calls(NamedTuple):
@@ -126,8 +138,8 @@ class _SharingStep:
         self._files = borrowed_files.BorrowedFiles(config["layer"], replicas, notes)
         self._watch = _ReadWatch()
         self._copies: set[str] = set()
-        self._use = ""
-        """The first thing that the line has used of a replica."""
+        self._use_by_replica: dict[str, str] = {}
+        self._edited_file = ""
         self._is_attached = True
         self._next_pull = 0.0
         project = Path.cwd()
@@ -156,8 +168,6 @@ class _SharingStep:
                 self._pull()
             if self._is_attached and self._request.exists():
                 self._detach()
-                self._harness.send(json.dumps(self._use).encode())
-        self._push()
         self._detach()
         return self._shell.wait()
 
@@ -193,7 +203,7 @@ class _SharingStep:
     def _pass_signals(self) -> None:
         for descriptor, number in self._stand_ins.signals():
             self._push()
-            self._use = self._use or "signals another replica"
+            self._edited_file = self._edited_file or _own_path(min(self._copies, default=""))
             self._harness.send(json.dumps([descriptor, number]).encode())
             self._harness.recv(MAX_MESSAGE_BYTES)
 
@@ -202,9 +212,10 @@ class _SharingStep:
             if path.startswith(f"{Path.home()}/."):  # the state of tools such as npm
                 continue
             if path in self._files.inode_by_path:
-                self._use = self._use or f"reads {path}, which another replica has written"
+                owner = self._files.owner_by_path[path]
+                self._use_by_replica.setdefault(owner, f"reads {path}, which {owner} has written")
             elif path in self._copies:
-                self._use = self._use or f"writes /{path.split('/', 5)[5]}, which another replica reads"
+                self._use_by_replica.setdefault("", f"writes {_own_path(path)}, which another replica reads")
 
     def _note_connection(self, pid: int, address: int, length: int) -> None:
         with suppress(OSError, ValueError), Path(f"/proc/{pid}/mem").open("rb", buffering=0) as memory:
@@ -212,15 +223,24 @@ class _SharingStep:
             if int.from_bytes(sockaddr[:2], sys.byteorder) == socket.AF_UNIX:
                 path = Path(f"/proc/{pid}/cwd", os.fsdecode(sockaddr[2:].partition(b"\0")[0])).resolve()
                 if str(path) in self._files.mounted:
-                    self._use = self._use or f"uses the Unix socket {path} of another replica"
+                    owner = self._files.owner_by_path[str(path)]
+                    self._use_by_replica.setdefault(owner, f"uses the Unix socket {path} of {owner}")
 
     def _detach(self) -> None:
         if self._is_attached:
+            self._push()
             self._stand_ins.dismiss(list(self._stand_ins.id_by_descriptor))
             self._pass_signals()
             self._note_reads()
             self._files.give_back()
             self._is_attached = False
+            usage = ReplicaUsage(self._use_by_replica, self._edited_file, self._files.has_used_directory)
+            self._harness.send(json.dumps(usage._asdict()).encode())
+
+
+def _own_path(copy: str) -> str:
+    """Return the path at which a replica sees one of the copies that `BorrowedFiles.push` returns."""
+    return re.sub(r"^/proc/self/fd/\d+", "", copy)
 
 
 def main() -> None:

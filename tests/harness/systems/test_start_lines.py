@@ -84,6 +84,11 @@ def test_a_replica_gets_the_options_but_not_the_variables_of_scripts() -> None:
         ["umask 077; ulimit -n 100", "ulimit -Sn 50", "umask; ulimit -Sn; ulimit -Hn"],
         ["f() { echo in f; }; export -f f", "cd() { echo own; }", "bash -c f; cd /"],
         ["A=1", "unset A; export -n PATH; g() { :; }", "unset -f g", "declare -p PATH; echo ${A-unset} $(type -t g)"],
+        [
+            "EPOCH=7 COMP_LEVEL=3 BASH_NAME=a",
+            "[[ ab =~ a(.) ]]",
+            "echo $EPOCH $COMP_LEVEL $BASH_NAME ${BASH_REMATCH[1]}",
+        ],
         ["sleep 0.1 &\nJOB=$!", "wait $JOB", "wait", "echo $?"],
     ],
 )
@@ -94,6 +99,16 @@ def test_lines_continue_one_shell(lines: list[str]) -> None:
         "".join(subprocess.check_output(command, text=True, stderr=subprocess.STDOUT) for command in commands)
         == expected
     )
+
+
+@pytest.mark.parametrize(
+    ("line", "is_marked"),
+    [("exec 3</dev/null", True), ("exec {fd}</dev/null", True), ("exec >&2; : 3</dev/null", False)],
+)
+def test_a_descriptor_that_stays_open_is_noticed(line: str, is_marked: bool) -> None:
+    script = LineScript(Path.cwd(), 0)
+    subprocess.run(script.write(line, saves_state=True), check=True)
+    assert script.has_mark("open descriptor") == is_marked
 
 
 @pytest.mark.parametrize("line", ["false", "./missing &", "(sleep 0.1; false) &\nJOB=$!", "set -e; false; true"])

@@ -56,6 +56,7 @@ STARTS = [
     'store serve ${D} {port} "$WORD" &\nPID{n}=$!\nstore ready {port}',
     'KV_OWN={n} store serve ${D} {port} "$WORD" > log{n} 2>&1 &\nstore ready {port}',
     'up() {{\n  starts=$((starts + 1))\n  store serve "$@" $starts &\n}}\nup ${D} {port}\nstore ready {port}',
+    "init() {{\n  store start $1 $2\n  store send $2 /append first-start\n}}\ninit ${D} {port}",
     "alias launch='store start'\nlaunch ${D} {port}",
     'ID=$(mktemp -u XXXXXXXX.random); store start ${D} {port} "$ID"',
     "store start ${D} {port} $(echo computed) && store send {port} /reload",
@@ -178,8 +179,10 @@ def test_a_generated_file_starts_the_same_servers_as_in_bash(tmp_path: Path, por
         "store start a {0} again\nstore start b {1}",
         "store start a {0} && store send a /append one && store stop a\nstore start a {0}\nstore start b {1}",
         "store start a {0} && sleep 2 && export KV_LATE=1\nstore start b {1}\nexit 0\nstore send {1} /append never",
+        "store start a {0}\nstore start b {1}\necho on > common.conf && store restart a\nstore stop b; store start b {1} new",
+        "store start a {0} && store send a /append once\nup() {{ store serve b {1} & store ready {1}; store send b /append once; }}\nup",
     ],
-    ids=["restart", "copy while stopped", "temporary server", "late end and exit"],
+    ids=["restart", "copy while stopped", "temporary server", "late end and exit", "edit and restart", "step in line"],
 )
 def test_lines_that_stop_or_outlast_a_server_work_as_in_bash(tmp_path: Path, ports: list[int], text: str) -> None:
     assert_like_bash(tmp_path, text.format(*ports), ports)
@@ -193,11 +196,19 @@ def test_lines_that_stop_or_outlast_a_server_work_as_in_bash(tmp_path: Path, por
         ("echo 'store start $(mktemp -d) 8001' > up.sh\nsh up.sh", "2: .* a new directory"),
         (
             "store start a 8001\nstore start b 8002 $(cat a/pid)",
-            "2: .* reads .*/a/pid, which another replica has written",
+            "2: .* reads .*/a/pid, which n1 has written",
         ),
         ("store start a 8001\nstore send a /append 1; store start b 8002", "2: .* uses the Unix socket"),
-        ("store start a 8001\nP=$(cat a/pid)\nkill -HUP $P; store start b 8002", "3: .* signals another replica"),
-        ("store start a 8001\nstore stop a && store start a 8001 other", "2: .* start it on the next"),
+        ("store start a 8001\nP=$(cat a/pid)\nkill -HUP $P; store start b 8002", "3: .* signals n1"),
+        ("store start a 8001\n(store stop a; store start a 8001 other)", "2: .* start it on the next"),
+        ("store start a 8001\n(echo on > common.conf; store restart a)", "2: .* changes .*/common.conf"),
+        (
+            "store start a 8001\nstore start b 8002\nstore stop a\nstore start a 8001 $(cat b/pid)",
+            "4: .* reads .*/b/pid",
+        ),
+        ("store serve a 8001 &\nsleep 0\nP=$!", r"2: .* is followed by `\$!`"),
+        ("exec 3< /dev/null\nstore start a 8001", "1: .* opens a descriptor"),
+        ("mkdir logs; store start a 8001 > logs/a\nstore start b 8002 > logs/b", "2: .*logs/b: No such file"),
         ("store start a 8001\nstore start b 8002\nstore stop a", "1: .* has stopped.* line 3"),
         ("bash\nstore start a 8001", "1: .* waits for input.*runuser"),
     ],

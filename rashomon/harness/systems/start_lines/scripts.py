@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
 from rashomon.harness.systems.place import Programs
 
@@ -40,6 +41,10 @@ class LineScript:
     def has_ended(self) -> bool:
         """Whether the shell has reached the end of the line, and has saved its state. Its jobs may still run."""
         return self.path.with_suffix(".state.saved").exists()
+
+    def has_mark(self, mark: Literal["no job", "open descriptor"]) -> bool:
+        """Return whether the line has ended, and `shell_state.sh` has noted this about its shell."""
+        return self.has_ended and f"# {mark}\n".encode() in self.path.with_suffix(".state").read_bytes()[:100]
 
     def earlier_state(self) -> Path | None:
         """Return the state of the shell with which the line begins."""
@@ -78,6 +83,11 @@ class LineScript:
             commands.append("set -m")  # as in a terminal, the job keeps its input and does not ignore SIGINT
         beginning = "; ".join([*commands, ': "$__rashomon_last_word"'])
         return f"{beginning}\n{text}\n\n{_FINISH}" if ends else f"{beginning}\n{text}"
+
+
+def without_later_commands(text: str, ports: Sequence[int]) -> str:
+    """Return a line that ends once its server listens. What follows, such as `FLUSHALL`, belongs to the set-up."""
+    return f"__rashomon_end_when_listening {' '.join(map(str, ports))}\n{text}"
 
 
 def line_programs(command: list[str], project: Path, changes: Path, variables: Mapping[str, str]) -> Programs:

@@ -9,8 +9,9 @@ __rashomon_declarations() {
         __rashomon_name=${__rashomon_rest%%=*}
         case $__rashomon_name in
             # The shell maintains these itself.
-            '' | _ | __rashomon_* | BASH* | COMP_* | DIRSTACK | EPOCH* | FUNCNAME | GROUPS | HISTCMD | LINENO) ;;
-            PIPESTATUS | PWD | RANDOM | SECONDS | SHELLOPTS | SRANDOM | *[^[:alnum:]_]*) ;;
+            '' | _ | __rashomon_* | *[^[:alnum:]_]* | BASH | BASHOPTS | BASHPID | COMP_WORDBREAKS | DIRSTACK | FUNCNAME | GROUPS) ;;
+            BASH_ALIASES | BASH_ARG[CV0]* | BASH_CMDS | BASH_COMMAND | BASH_LINENO | BASH_MONOSECONDS | BASH_SOURCE | BASH_SUBSHELL) ;;
+            EPOCHREALTIME | EPOCHSECONDS | HISTCMD | LINENO | PIPESTATUS | PWD | RANDOM | SECONDS | SHELLOPTS | SRANDOM) ;;
             *) [[ $__rashomon_word != declare ]] || __rashomon_declared[$__rashomon_name]=$__rashomon_flags$__rashomon_rest ;;
         esac
     done <"$1"
@@ -28,6 +29,11 @@ __rashomon_begin() {
 
 # __rashomon_print_state LAST_WORD ARGUMENTS...: print the commands that restore this shell.
 __rashomon_print_state() {
+    [[ -n $! ]] || echo '# no job'
+    for __rashomon_index in {3..9} {11..19}; do # the shell uses descriptor 10
+        [[ ! -e /proc/$$/fd/$__rashomon_index ]] || __rashomon_descriptors=$((__rashomon_descriptors + 1))
+    done
+    ((__rashomon_descriptors < 2)) || echo '# open descriptor' # the first is the output while this function runs
     echo '{'
     shopt -p
     echo '} 2>/dev/null' # some options are read-only
@@ -79,6 +85,24 @@ __rashomon_finish() {
     exec >&- 2>&-
     builtin wait "$!" # a command that ends with `&` may still fail
     exit
+}
+
+# __rashomon_end_when_listening PORT...: end the line before its next command, once programs listen on all these ports.
+__rashomon_end_when_listening() {
+    __rashomon_ports=("$@")
+    set -T
+    trap '! __rashomon_is_listening || { ((BASH_SUBSHELL == 0)) || exit 0; __rashomon_finish 0; } 2>/dev/null' DEBUG
+}
+
+__rashomon_is_listening() {
+    local __rashomon_table __rashomon_tables='' __rashomon_text __rashomon_port
+    for __rashomon_table in /proc/net/{tcp,udp}{,6}; do
+        read -rd '' __rashomon_text 2>/dev/null <"$__rashomon_table" || __rashomon_tables+=${__rashomon_text-}
+    done
+    for __rashomon_port in "${__rashomon_ports[@]}"; do
+        printf -v __rashomon_text ':%04X 00000000' "$__rashomon_port" # a local port without a remote address
+        [[ $__rashomon_tables == *"$__rashomon_text"* ]] || return 1
+    done
 }
 
 # The jobs of earlier lines are not the children of this shell, so the builtin cannot wait for them.
