@@ -24,7 +24,7 @@ def test_a_rule_model_agrees_with_brute_force(name: str) -> None:
     for seed in range(wanted):
         calls = reference.history(random.Random(f"{name} {seed}"))
         expected = reference.verdict(calls) if any(call.type == "ok" for call in calls) else "unknown"
-        result = check([call.as_row() for call in calls], name)
+        result = check([call.as_row() for call in calls], name, literal=True)  # the times are exact
         where = f"seed {seed}: {result.sentence}\n" + "\n".join(map(str, calls))
         assert (verdict_of_checker(result) if result.statistics["ok"] else result.verdict) == expected, where
         assert "traceback" not in result.statistics, where
