@@ -104,6 +104,10 @@ class _EndOfFile(Exception):
     """Bash would never run the remaining lines."""
 
 
+def _abridged(command: str) -> str:
+    return shorten(" ".join(redact(command).split()), 60)
+
+
 class _Activity:
     """Watches the CPU time of some processes."""
 
@@ -685,7 +689,7 @@ class LinesTrial:
                 if self._children.state(replica) == "down":
                     self._learn_from_exit(replica)
                     raise self._error_after_exit(replica, pasted)
-            self._notices.report(lambda: f"trying `{shorten(' '.join(redact(self.lines[-1].run).split()), 60)}`")
+            self._notices.report(lambda: f"trying `{_abridged(self.lines[-1].run)}`")
             return condition()
 
         return wait_until(is_met, seconds, poll_seconds=0.05)
@@ -718,7 +722,7 @@ class LinesTrial:
         return f" ({shorten(output, 900)})" if output else ""
 
     def _describe(self, pasted: PastedLine) -> str:
-        return f"{self._file}:{pasted.number}: `{shorten(redact(pasted.command), 60)}`"
+        return f"{self._file}:{pasted.number}: `{_abridged(pasted.command)}`"
 
     def _fail(self, replica: str, pasted: PastedLine, problem: str) -> NoReturn:
         raise ClusterError(f"{self._describe(pasted)} {problem}", replica=replica)

@@ -234,17 +234,20 @@ class BorrowedFiles:
 
 
 def _copy(source: str, target: str, version: EntryVersion) -> None:
-    """Copy an entry. A file is overwritten in place, since a server may have it open."""
+    """Copy an entry, so that the copy has exactly this version. Otherwise it would look like a change by the replica."""
     if stat.S_ISDIR(version.mode):
-        with suppress(FileExistsError):
-            Path(target).mkdir()
-    elif stat.S_ISREG(version.mode) or stat.S_ISLNK(version.mode):
-        if stat.S_ISLNK(version.mode) or Path(target).is_symlink():
-            Path(target).unlink(missing_ok=True)
-        shutil.copyfile(source, target, follow_symlinks=False)
+        Path(target).mkdir(exist_ok=True)
+    elif stat.S_ISREG(version.mode) and not Path(target).is_symlink():
+        shutil.copyfile(source, target)  # in place, since a server may have it open
+        os.truncate(target, version.size)  # the step may still be writing
+    else:
+        Path(target).unlink(missing_ok=True)
+        if stat.S_ISREG(version.mode) or stat.S_ISLNK(version.mode):
+            shutil.copyfile(source, target, follow_symlinks=False)
+        else:
+            os.mknod(target, version.mode)
+    if not stat.S_ISDIR(version.mode):
         os.utime(target, ns=(version.modified_ns, version.modified_ns), follow_symlinks=False)
-    elif not os.path.lexists(target):
-        os.mknod(target, version.mode)
     _set_permissions(target, version)
 
 
