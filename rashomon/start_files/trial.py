@@ -45,7 +45,7 @@ from rashomon.start_files.procfile import CONSOLE_ADVICE, PastedLine, env_file_o
 from rashomon.start_files.trial_input import TrialInput
 from rashomon.start_files.whole_clusters import SeveralServers, has_listening_child, line_of_server
 from rashomon.start_lines.data_paths import ChangedPaths
-from rashomon.start_lines.executables.neighbors import ReplicaUsage
+from rashomon.start_lines.executables.neighbors import SOCKET_USE, ReplicaUsage
 from rashomon.start_lines.network import SharedLocalhost
 from rashomon.start_lines.order import RETRY_SECONDS
 from rashomon.start_lines.repeated_starts import CHANGING_VALUE_ADVICE, OfflineStarts
@@ -336,6 +336,10 @@ class LinesTrial:
             uses[""] = f"changes {neighbors.usage.edited_file}"
         for replica in sorted(uses.keys() - {owner}):
             advice = "do that on a line of its own, or give each replica its own files"
+            if uses[replica].startswith(SOCKET_USE):
+                advice = (
+                    "faults cannot affect such a socket, so connect over TCP, as `pg_basebackup -h 127.0.0.1` arranges"
+                )
             self._fail(name, pasted, f"starts a server and {redact(uses[replica])}: {advice}")
         return neighbors.usage
 
@@ -699,6 +703,8 @@ class LinesTrial:
     ) -> NoReturn:
         problem = f"has neither ended nor listened on a fixed port within {seconds:g} s{self._output(replica)}"
         advice = "If it compiles a program, build that first. If it waits for a later line, change their order"
+        if self._pasted_by_replica:
+            advice += ". If it waits for a server, as `pg_basebackup` does without `-c fast`, make it faster"
         if random_ports:
             advice = f"Its port {min(random_ports)} changes at every start, so give it a fixed one"
         self._fail(replica, pasted, f"{problem}. {advice}. If it is no replica, remove it")

@@ -15,7 +15,7 @@ from rashomon.harness.systems.start_lines.commands import LineCommand
 _PREFIX = re.compile(r"\w+=.*|exec|env|nohup")
 _OPERATOR = re.compile(r"\d*[<>|&].*")
 
-AUTOMATIC_VARIABLES = ("_", "PWD", "OLDPWD", "SHLVL", "HOSTNAME", "GOTMPDIR", "LC_CTYPE")
+AUTOMATIC_VARIABLES = ("_", "PWD", "OLDPWD", "SHLVL", "HOSTNAME", "USER", "GOTMPDIR", "LC_CTYPE")
 """The variables that a shell or `executables/inside.py` sets."""
 
 

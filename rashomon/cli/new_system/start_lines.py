@@ -14,7 +14,8 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, replica_lines
 from rashomon.harness.text import counted, list_first, shorten
-from rashomon.secrets.redact import redact
+from rashomon.secrets.redact import known_secrets, redact
+from rashomon.secrets.variables import PasswordVariables, UnclearSecret
 from rashomon.start_files.procfile import AFTER_EACH_START, PastedLine, env_file_of, read_start_lines
 
 _MAX_LISTED = 5
@@ -92,7 +93,15 @@ def with_restarts(path: Path, lines: Sequence[StartLine], pasted: Sequence[Paste
 def _propose(original: Path, lines: Sequence[str]) -> str:
     """Print other start lines, write them to a new file, and return the advice to use it."""
     path = Path(f"{original.stem}.lines")
-    text = redact("".join(f"{line}\n" for line in lines))
+    variables = PasswordVariables(known_secrets(), "RASHOMON_PASSWORD", "\n".join(lines))
+    try:
+        lines = list(map(variables.substitute, lines))
+    except UnclearSecret:
+        return "Write a line for each server"
+    checks = [
+        f': "${{{name}:?export the secret that this variable replaces}}"' for name in variables.by_secret.values()
+    ]
+    text = "".join(f"{line}\n" for line in [*checks, *lines])
     try:
         with path.open("x", encoding="utf-8", errors="surrogateescape") as file:
             file.write(text)

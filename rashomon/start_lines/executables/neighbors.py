@@ -42,6 +42,7 @@ else:
     import borrowed_files
     import stand_ins
 
+SOCKET_USE = "uses the Unix socket"
 MAX_MESSAGE_BYTES = 65_536
 _PULL_SECONDS = 0.1
 _SET_MODE_FILTER, _NEW_LISTENER, _NOTIFY, _ALLOW = 1, 8, 0x7FC00000, 0x7FFF0000
@@ -224,7 +225,7 @@ class _SharingStep:
                 path = Path(f"/proc/{pid}/cwd", os.fsdecode(sockaddr[2:].partition(b"\0")[0])).resolve()
                 if str(path) in self._files.mounted:
                     owner = self._files.owner_by_path[str(path)]
-                    self._use_by_replica.setdefault(owner, f"uses the Unix socket {path} of {owner}")
+                    self._use_by_replica.setdefault(owner, f"{SOCKET_USE} {path} of {owner}")
 
     def _detach(self) -> None:
         if self._is_attached:

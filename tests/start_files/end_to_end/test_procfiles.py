@@ -15,6 +15,7 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.cli.new_system.passwords import learn_passwords_of_file
 from rashomon.cli.new_system.start_lines import setup_from_start_lines
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.kinds import make_cluster
@@ -155,6 +156,16 @@ def test_the_servers_of_one_script_are_written_as_lines_that_work(project: Path)
         setup_from_start_lines(Path("all.sh"))
     assert "cd 'a b' && ID=2 " in (project / "all.lines").read_text()
     assert sorted(line.ports for line in setup_from_start_lines(Path("all.lines")).lines) == [[8001], [8002]]
+
+
+def test_proposed_lines_have_a_variable_in_place_of_a_password(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (project / "all.sh").write_text("export DB_PASSWORD=zebrastripes\nfor n in 1 2; do ./store 800$n d$n & done")
+    learn_passwords_of_file(Path("all.sh"))
+    with pytest.raises(ClusterError, match=r"now in all\.lines"):
+        setup_from_start_lines(Path("all.sh"))
+    assert "zebrastripes" not in (project / "all.lines").read_text()
+    monkeypatch.setenv("RASHOMON_PASSWORD", "zebrastripes")
+    assert sum(bool(line.ports) for line in setup_from_start_lines(Path("all.lines")).lines) == 2
 
 
 @pytest.mark.skipif(not shutil.which("erl"), reason="needs erl")
