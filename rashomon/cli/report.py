@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import html
+import json
 import os
 from pathlib import Path
 
@@ -17,6 +18,11 @@ from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.formats.directories import RUN_HISTORY
 from rashomon.harness.report import write_report
 from rashomon.harness.report.run_directory import read_results
+
+_KEYS_OF_ALL_FORMATS = frozenset(
+    ("verdict", "reason", "checks", "operations", "faults", "notes", "expect", "workload", "seed", "started", "seconds")
+)
+"""The keys of `results.json` that every release has written, and that a report needs."""
 
 
 @click.command("report")
@@ -44,6 +50,10 @@ def _protect_earlier_report(directory: Path) -> None:
         return
     problems: list[str] = []
     read_results(directory, problems)
+    if not problems:
+        stored = json.loads((directory / "results.json").read_text("utf-8", errors="replace"))
+        if missing := _KEYS_OF_ALL_FORMATS.difference(stored):
+            problems.append(f"results.json lacks the key `{min(missing)}`")
     page = html.unescape(report.read_text("utf-8", errors="replace"))
     damage = next((problem.partition(":")[0] for problem in problems if problem not in page), "")
     if damage := damage or describe_lost_operations(directory, SavedHistory(history) if history.is_file() else ()):

@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 from bisect import bisect
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from pathlib import PurePath
 
 from rashomon.secrets.names import VARIABLE, is_ordinary_word, is_secret_name
-from rashomon.secrets.text import QUOTED, SecretPlace, places_in_text, places_of, value_at
+from rashomon.secrets.text import ARRAY, QUOTED, SecretPlace, array_elements, places_in_text, places_of, value_at
 
 _TOKEN = re.compile(
     r"""(?P<end>(?<!\S)#.*|[\n;|&()`])|\\\n"""
@@ -28,7 +29,7 @@ _LETTERS_BY_PROGRAM = {
     re.compile(r"(redis|valkey|keydb)-(cli|benchmark)"): "a",
     re.compile(r"sqlcmd|mosquitto_\w+"): "P",
     re.compile(r"ldap\w+"): "w",
-    re.compile(r"mkdir|mktemp|cp|rsync|install|tee|ls|grep|wait|set|read|test|\[+"): "",
+    re.compile(r"mkdir|mktemp|cp|rsync|install|tee|ls|grep|wait|set|read|test|\[+|declare|local"): "",
     re.compile(r"curl|cargo|mvn|gradle|compose|docker-compose|npx|dotnet"): "",
     re.compile(r"sysctl|pgrep|pkill|ps|which|type|unshare|nc|ssh|tmux|nginx|haproxy|memcached|rabbitmqctl"): "",
 }  # fmt: skip
@@ -42,6 +43,8 @@ _OTHER_VALUE = re.compile(
 )
 """Matches a port, an option, a placeholder, a path, an address, a setting, a duration or the name of a replica."""
 _LIKE_A_PASSWORD = re.compile(r"(?=.*[A-Za-z])(?:.*[!@#%^&*?+]|.*\d[A-Za-z]|.*\d\d|(?=.*[A-Z]).*\d).*|\d{6,}")
+_LIKE_A_MODE = re.compile(r"[a-z-]+(ance|ence|[st]ion|ment|ity|ive|able|only|over|[ae]ry)")
+"""Matches a word such as `maintenance` or `failover`."""
 _LONG_OPTION = re.compile(r"-(?:p[aeiouylr][a-z-]*|[aw][a-z-]+(?::.*)?|[A-Za-z][A-Za-z-]+=.*)")
 """Matches what may be an option with one dash, such as `-peers` or `-port=8001`, as Go programs have."""
 _MIN_UNUSUAL_LENGTH = 7
@@ -75,12 +78,20 @@ _STATEMENTS = [
         rf"> *{_SECRET_FILE} *<<-? *\S+\n\t*([^\s=:]+)\n\t*\w+$",
         rf"(?:pw|password-?)file[= ]<\((?:echo|printf) +{_ARGUMENT}",
         r"""(?<![^\s"'])[\w.*-]+:(?:\d+|\*):[\w*-]+:[\w*-]+:([^\s"']+)""",  # a line of .pgpass
+        r"""(?:\b(?:sqlplus|sqlldr|expdp|impdp|dgmgrl|rman target)(?: +-\w+)*|^[ \t]*(?i:connect)(?= \S+@))"""
+        r""" +["']?[\w#]+/(?:\\?")?([^\s@"'\\;]+)""",
+        rf"(?i:\bvariable_value *= *(?={QUOTED}\s+WHERE variable_name *= *.[\w-]*(?:password|credentials)\b))",  # ProxySQL
     )
 ]  # fmt: skip
 _KEY = re.compile(r"""(?:[?&]key=|(?<!\S)--key[ =])["']?([\w+=-]{8,})(?![^\s&"'])""")
 _ASSIGNMENT = re.compile(r"(?<![\w$-])(\w+)=|\$\{(\w+):?[-=]")
 _FUNCTION = re.compile(r"(?<![\w-])([\w-]+) *\(\)\s*\{|\bfunction +([\w-]+)")
 _PARAMETER = re.compile(r"\$\{?([1-9])\}?")
+_INDEXED = re.compile(r"(?<![\w$-])(\w+)\[[^]\s]*\]=")
+_COOKIE_OPTION = re.compile(r"-[fikLsSv]*b|--cookie")
+_COOKIE = re.compile(r"""([\w.-]+)=([^\s;"']+)""")
+_SESSION = re.compile(r"(?i)sess|sid$|login|remember")
+_JSON_STRING = re.compile(r"""(?:-d|--data[\w-]*=)?['"]?\\?"'?(.+?)'?\\?"['"]?""")
 _MAX_DEPTH = 3
 
 
@@ -96,8 +107,21 @@ def places_in_script(script: str) -> list[SecretPlace]:
             places += filter(None, [value_at(code, setting.end(), setting["name"])])
     for file in set(_FILE_OPTION.findall(code)):
         places += places_of(re.compile(rf"{_ECHO}(?= *> *{re.escape(file)}\b)"), code, "password")
+    for element in _INDEXED.finditer(code):
+        if is_secret_name(element[1]):
+            places += filter(None, [value_at(code, element.end(), element[1])])
+    for array in ARRAY.finditer(code):
+        places += (place.moved(array.start(2)) for place in _places_in_array(array[1], array_elements(array), code))
     places = [place._replace(value=place.value.removesuffix("\\n")) for place in places]
     return _innermost(_with_sources(places, script))
+
+
+def _places_in_array(name: str, elements: str, script: str) -> Iterator[SecretPlace]:
+    """Yield the secrets of the options in an array of bash."""
+    before_use = script[: max(0, script.find(f"${{{name}[@]"))]
+    command = before_use.rpartition("\n")[2].removesuffix('"')  # the program decides what an option of one letter means
+    places = _places_in_commands(command + elements, _MAX_DEPTH)
+    yield from (place.moved(-len(command)) for place in places if place.start >= len(command))
 
 
 def _with_sources(places: list[SecretPlace], script: str) -> list[SecretPlace]:
@@ -141,7 +165,7 @@ def _innermost(places: Sequence[SecretPlace]) -> list[SecretPlace]:
     """Leave out a place such as the whole of `echo "password=VALUE" > secrets`, which contains the exact one."""
     kept: list[SecretPlace] = []
     for place in sorted(places, key=lambda place: (place.start, -place.end)):
-        if kept and place.end <= kept[-1].end and place.is_literal:
+        if kept and place.end <= kept[-1].end and (place.is_literal or place.name == "cookie"):
             if place.start == kept[-1].start:
                 continue
             if re.search(r"[\s=:]['\"]?$", kept[-1].value[: place.start - kept[-1].start]):
@@ -163,7 +187,7 @@ def _places_in_commands(script: str, depth: int) -> Iterator[SecretPlace]:
                 nested = _places_in_commands(words[-1][inner.end() :].removesuffix(inner[0]), depth - 1)
                 yield from (place.moved(start + inner.end()) for place in nested)
         elif token["end"]:
-            for index, place in places_in_arguments(words):
+            for index, place in (*places_in_arguments(words), *_places_in_request(words)):
                 quoted = _IN_QUOTES.fullmatch(place.value)
                 group = quoted and quoted.lastindex
                 unquoted = (
@@ -203,6 +227,21 @@ def places_in_arguments(words: Sequence[str]) -> Iterator[tuple[int, SecretPlace
                 yield index + offset, SecretPlace(login.start(1), login[1], "password")
 
 
+def _places_in_request(words: Sequence[str]) -> Iterator[tuple[int, SecretPlace]]:
+    """Yield the session cookies of a curl command, and the password that it gives to an administrator of CouchDB."""
+    if _known_program(words)[1] != "curl":
+        return
+    sets_admin = any("_config/admins/" in word for word in words)
+    for index, (previous, word) in enumerate(pairwise(words), 1):
+        if _COOKIE_OPTION.fullmatch(previous) or word.lower().startswith(("-b", "--cookie=", "cookie:")):
+            for cookie in _COOKIE.finditer(word, len("--cookie=") if word.startswith("--cookie=") else 0):
+                is_random = len(cookie[2]) >= _MIN_UNUSUAL_LENGTH and _LIKE_A_PASSWORD.fullmatch(cookie[2])
+                if is_random or _SESSION.search(cookie[1]) or is_secret_name(cookie[1]):
+                    yield index, SecretPlace(cookie.start(2), cookie[2], "cookie")
+        elif sets_admin and (body := _JSON_STRING.fullmatch(word)):
+            yield index, SecretPlace(body.start(1), body[1], "password")
+
+
 def _names_secret(name: str) -> bool:
     """Return whether a word with one dash is an option such as `-password`, unlike `-pMySecret`."""
     return is_secret_name(name) and re.match(r"(pass|pwd?|auth|api|access|admin)[a-z_-]*$", name) is not None
@@ -214,7 +253,7 @@ def _known_program(words: Sequence[str]) -> tuple[int, str, str | None]:
         name = PurePath(word).name.removesuffix(".exe")
         is_argument = index > 0 and (words[index - 1] in ("-u", "--user") or words[0].startswith("./"))
         for programs, letters in () if is_argument else _LETTERS_BY_PROGRAM.items():
-            if programs.fullmatch(name) and not (name in ("set", "read", "test", "ls", "type") and index > 0):
+            if programs.fullmatch(name) and not (name in ("set", "read", "test", "ls", "type", "local") and index > 0):
                 return index, name, letters
     return 0, "", None
 
@@ -229,4 +268,5 @@ def _may_be_password(word: str, value: str, words: Sequence[str]) -> bool:
         return (has_user or is_like_gnu) and len(value) >= _MIN_UNUSUAL_LENGTH and "=" not in word
     if _LIKE_A_PASSWORD.fullmatch(value) or is_secret_name(value):
         return True
-    return not is_ordinary_word(value) and (has_user or (len(value) >= _MIN_UNUSUAL_LENGTH and word[1] != "w"))
+    is_unusual = len(value) >= _MIN_UNUSUAL_LENGTH and word[1] != "w" and not _LIKE_A_MODE.fullmatch(value)
+    return not is_ordinary_word(value) and (has_user or is_unusual)

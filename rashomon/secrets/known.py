@@ -18,7 +18,7 @@ MIN_SECRET_LENGTH = 6
 _MIN_WORD_LENGTH = 3
 """A shorter secret is hidden only in its place."""
 _MAY_MARK_PASSWORD = re.compile(
-    r"(?i)pass|pw|auth|secret|token|identified|user(list| add)|:[^\s:@]*@|>\S|:\*:|\s-[apuw]"
+    r"(?i)pass|pw|auth|secret|token|identified|user(list| add)|:[^\s:@]*@|>\S|:\*:|\s-[apuw]|loginmodule|admins/|sqlplus"
 )
 """Saves the parsing of most lines of a log, which may all have a password such as `postgres` as a name."""
 

@@ -23,6 +23,7 @@ _ABOUT_A_SECRET = re.compile(
     r"(file|path|dir)$|^(no|skip|ask|allow|use|enable|disable|max|min|num)_|^secrets$|initial_(cluster_)?token$"
     r"|_(method|mode|type|plugin|encryption|policy|ttl|timeout|seconds|length|size|count|limit|enabled|required|name|header"
     r"|variables?|env|stdin|command|prompt|store|backend|provider|bucket|algorithm|format|keyspace)$"
+    r"|token_(ring|range|rate|interval)s?$"
     r"|(^|_)(primary|foreign|sort|partition|routing|cache|lock|meta|public|idempotency|shard|start|end)_key$"
 )
 """Matches the name of a setting that only resembles that of a secret, such as `password_file` or `no-password`."""
@@ -42,7 +43,7 @@ _PATH_OF_KEY = re.compile(r"[\w./~$-]*/[a-z][a-z\d_.-]*")
 _ORDINARY_WORD = re.compile(
     r"postgres(ql)?|mysql|mariadb|redis|mongo(db)?|root|admin|user|guest|test|example|default|pass(word)?|token|app|dev"
     r"|repl|replica(tion|tor)?|primary|standby|master|leader|follower|majority|cluster|server|data(base)?|local|production|profile"
-    r"|get|put|set|read|write|delete|(re)?start|stop|reload|promote|status"
+    r"|get|put|set|read|write|delete|(re)?start|stop|reload|promote|status|maintenance|first|second|third|last|final|fast|slow|full"
     r"|for|while|until|done|then|else|elif|case|esac|function",
     re.IGNORECASE,
 )

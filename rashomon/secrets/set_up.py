@@ -31,7 +31,8 @@ PROSE_KEYS = ("description", "record_name", "acknowledged", "refused", "missing"
 """The keys of a description or a campaign whose values are prose, responses, names or the words of a log."""
 STORED_SECRET = (
     "every run would store the password in this setting: move it to the `options` of the system description, or export it as "
-    "a variable and let the script read that"
+    "a variable and let the script read that; if it is not a password, rename the option, or move the command into a "
+    "script file and call it by its absolute path"
 )
 
 _PAIRS_OF_NAMES = ("links", "external_links", "extra_hosts")
@@ -213,7 +214,7 @@ def _learn_file(path: Path, content: str) -> None:
     is_plain = CONFIGURATION.fullmatch(path.suffix) or _SCRIPT.fullmatch(path.suffix) or path.name.startswith(".env")
     if is_plain and not is_program:
         learn_script(content)
-        also_redact(re.findall(r"""(?m)^(?:export )?(\w+)=["']?([^\s"']+)""", content))
+        also_redact(re.findall(r"""(?m)^(?:export )?(\w+)=(?!\()["']?([^\s"']+)""", content))
         _learn(_accounts(path.stem, content), "")
     else:
         _learn((place for place in places_in_text(content) if _is_constant(place, content)), content)

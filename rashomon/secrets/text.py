@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import NamedTuple
 
 from rashomon.secrets.names import NAME_PART, VARIABLE, can_be_secret, is_password_name, is_secret_name
@@ -11,11 +12,18 @@ from rashomon.secrets.names import NAME_PART, VARIABLE, can_be_secret, is_passwo
 HIDDEN = "***"
 QUOTED = r"""(?:\\?'((?:[^'\n]|'')*?)\\?'(?!')|\\"([^"\n]*?)\\"|"((?:\\.|[^"\\\n])*)")"""
 """Matches a string, also within another string. The last group that has matched is its content."""
+ARRAY = re.compile(r"""(?<![\w$-])(\w+)\+?=\(((?:'[^']*'|"(?:\\.|[^"\\])*"|\([^()]*\)|[^()'"])*+)\)(?!\w)""")
+"""Matches the assignment of an array in bash: its name and its elements."""
 
+_ELEMENT = re.compile(rf"""(?:\[[^]\s]*\]=)?(?:{QUOTED}|(\$\([^()]*\)|[^\s"']+))""")
 _SQL_STRING = rf"""(?:(?:'\\''|'"'"'|'"'|\\?\$\\?\$)([^'"\\$\n]+)|{QUOTED})"""
 """Also matches a string in dollar signs, and one whose quotes are written within the single quotes of a shell."""
 _SQL_PASSWORD = r"(?:\bPASSWORD|(?i:\b(?:set |(?:role|user) \S+ (?:\w+ ){0,10}?)password))"
-_MAY_HAVE_PLACE = re.compile(rf"{NAME_PART}|@|identified|bearer|begin|hook")
+_MAY_HAVE_PLACE = re.compile(rf"{NAME_PART}|@|identified|bearer|begin|hook|loginmodule")
+_JAAS_MODULE = re.compile(rf"LoginModule\s+\w+(?:[\s\\]+[\w.@-]+ *= *(?:{QUOTED}|[^\s;]+))+")
+_JAAS_USER = re.compile(rf"\buser_[\w.@-]+ *= *{QUOTED}")
+_INSERT = re.compile(r"(?i)\bINTO\s+[^\s(]{1,200}\s*\(([^()]*)\)\s*VALUES?\s*")
+_SQL_FIELD = re.compile(r"""(?:(?P<first>(?:\)\s*,\s*)?\()|,)(?:'[^']*'|"[^"]*"|\([^()]*\)|[^,()'"])*""")
 _NAME = re.compile(
     r"""(?<![\w.])(?P<name>[A-Za-z_][\w.-]{0,80}+)(?P<quote>\\?["'])?(?P<sign>[ \t]*(?:=>|=(?!=)|:(?![-?=:/]))[ \t]*)"""
 )
@@ -66,13 +74,41 @@ def places_in_text(text: str, *, is_prose: bool = True) -> Iterator[SecretPlace]
     if not _MAY_HAVE_PLACE.search(text.lower()):
         return
     for match in _NAME.finditer(text):
-        if is_secret_name(match["name"]) and (place := value_at(text, match.end(), match["name"])):
+        if not is_secret_name(match["name"]):
+            continue
+        if array := ARRAY.match(text, match.start()):
+            elements = array_elements(array)
+            if not re.search(r"""(?<!\S)["']?--?[A-Za-z][\w-]*["']?[\s=]""", elements):  # it holds no options
+                yield from (place.moved(array.start(2)) for place in places_of(_ELEMENT, elements, array[1]))
+        elif place := value_at(text, match.end(), match["name"]):
             before = text[max(0, match.start() - 200) : match.start()].rpartition("\n")[2]
             is_image = match["sign"] == ":" and not match["quote"] and _IMAGE_TAG.fullmatch(place.value)
             if not (is_image or "_variables: {" in before or (is_prose and _is_sentence(text, match, place))):
                 yield place
     for pattern, name in _NAME_BY_PATTERN.items():
         yield from places_of(pattern, text, name)
+    for module in _JAAS_MODULE.finditer(text):
+        yield from (place.moved(module.start()) for place in places_of(_JAAS_USER, module[0], "password"))
+    for insert in _INSERT.finditer(text):
+        yield from _inserted_passwords(insert)
+
+
+def array_elements(array: re.Match[str]) -> str:
+    """Return the elements of an `ARRAY` as one line of the same length, without comments."""
+    return re.sub(r"\\?\n|(?<!\S)#.*", lambda match: " " * len(match[0]), array[2])
+
+
+def _inserted_passwords(insert: re.Match[str]) -> Iterator[SecretPlace]:
+    """Yield the strings that the rows of an `INSERT` have in columns such as `password`."""
+    columns = re.findall(r"\w+", insert[1])
+    position, remaining = insert.end(), iter(columns)
+    while field := _SQL_FIELD.match(insert.string, position):
+        position = field.end()
+        if field["first"]:
+            remaining = iter(columns)
+        if is_password_name(column := next(remaining, "")):
+            strings = places_of(re.compile(_SQL_STRING), field[0], column)
+            yield from (place.moved(field.start()) for place in islice(strings, 1))
 
 
 def places_of(pattern: re.Pattern[str], text: str, name: str) -> Iterator[SecretPlace]:

@@ -47,6 +47,7 @@ _KEYWORDS = re.compile(r"[a-z_]+\s*=")
 _SEMICOLON_LIST = re.compile(r"\S*;\s*\w+=")
 """The form of .NET and ODBC, which does not say which protocol is meant."""
 _QUOTED_TEXT_OR_KEYWORD = re.compile(r"'(?:\\.|[^'])*'|(?<!\S)\w+=[^\s']+")
+_SETTING = re.compile(r"(\w+)\s*=\s*('(?:\\.|[^'\\])*'|(?:\\.|\S)*)")
 _OR_URL = "or write postgresql://USER@HOST:PORT/DATABASE"
 
 
@@ -76,8 +77,13 @@ def _url_of_keywords(text: str) -> str:
         raise BadInput(f"`NAME=VALUE ...` needs a driver: run `pip install 'psycopg[binary]'`, {_OR_URL}") from None
     supported = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
     translated = _QUOTED_TEXT_OR_KEYWORD.sub(lambda match: translate_parameter("postgresql", match[0], supported), text)
+    # libpq lacks `search_path`, so that value is parsed separately, under a keyword that libpq has.
+    paths = [f"options={value}" for name, value in _SETTING.findall(translated) if name == "search_path"]
+    translated = _SETTING.sub(lambda match: "" if match[1] == "search_path" else match[0], translated)
     try:
         values = {name: str(value) for name, value in psycopg.conninfo.conninfo_to_dict(translated).items()}
+        if paths:
+            values["search_path"] = str(psycopg.conninfo.conninfo_to_dict(paths[-1])["options"])
     except psycopg.Error as error:
         may_have_secret = re.search(r"pass|pwd|secret|scram", text, re.IGNORECASE)
         problem = (

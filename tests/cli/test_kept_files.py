@@ -111,6 +111,16 @@ def test_the_report_of_a_run_outlives_damage_to_its_sources(run, name, share):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("results", ['{"format": 2}', '{"format": 1, "verdict": "valid", "checks": []}'])
+def test_the_report_of_a_run_outlives_results_without_most_keys(run, results):
+    page = (run / "report.html").read_bytes()
+    (run / "results.json").write_text(results)
+    reported = rashomon("report", run)
+    assert reported.exit_code == 3 and "results.json lacks the key" in reported.stderr
+    assert (run / "report.html").read_bytes() == page
+
+
+@pytest.mark.slow
 def test_the_report_of_a_killed_run_can_be_written_again(run):
     for name in ("report.html", "results.json"):
         (run / name).unlink()

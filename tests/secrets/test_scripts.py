@@ -95,9 +95,31 @@ SCRIPTS = [
     "curl --oauth2-bearer {} localhost",
     "curl -H 'authorization: bearer {}' localhost",
     "curl -H 'Authorization: Bearer {}' localhost",
+    "curl -b session={} localhost",
+    "curl -sb 'theme=dark; JSESSIONID={}' localhost",
+    'curl --cookie "session={}; theme=dark" localhost',
+    "curl -X PUT localhost:5984/_node/_local/_config/admins/admin -d '\"{}\"'",
+    'P={}; curl -X PUT -d "\\"$P\\"" localhost:5984/_config/admins/admin',
+    'cat > jaas.conf <<END\nServer {{\n  a.DigestLoginModule required\n  user_ann="{}";\n}};\nEND',
+    'echo "jaas.config=a.PlainLoginModule required username=\\"ann\\" user_ann=\\"{}\\";" >> a.properties',
+    "sqlplus -S ann/{}@db:1521/shop @schema/tables.sql",
+    "PASSWORDS=({})",
+    "PASSWORDS=(\n  '{}'  # of the first replica\n)",
+    'declare -A TOKENS=([n1]="{}")',
+    "PASSWORDS[1]={}",
+    "local -a db_pass=({})",
+    "ARGS=(--port 1 --password {})",
+    'ARGS+=(\n  --requirepass\n  "{}"\n)',
+    "AUTH=(--user ann --password {})",
+    'ARGS=(-P {}); sqlcmd "${{ARGS[@]}}"',
+    "mysql -e \"INSERT INTO mysql_users(username,password,default_hostgroup) VALUES ('ann','{}',10)\"",
+    "psql <<END\ninsert into t (name, since, password)\nvalues ('a, b', now(), NULL), ('bob', now(), md5('{}'));\nEND",
+    'mysql -e \'INSERT INTO t (name, password) VALUES ("ann", "{}")\'',
+    "mysql -e \"UPDATE global_variables SET variable_value='{}' WHERE variable_name='mysql-monitor_password'\"",
 ]
 ORDINARY_SCRIPTS = [
     "mkdir -p data",
+    "TOKENS=($(cat issued))",
     "server --key server.key --cert server.crt",
     "curl 'localhost/get?key={key}' 'localhost/get?key=prefix-{key}'",
     "PWD=/srv/store server",
@@ -133,6 +155,11 @@ ORDINARY_SCRIPTS = [
     "SIG=TERM; kill -$SIG $pid",
     "echo finished >> pwd.log; echo starting | grep -v password",
     "echo started || exit; initdb --pwfile word",
+    "curl -b cookies.txt -b theme=dark localhost; curl -X PUT localhost/_config/log/level -d '\"debug\"'",
+    'user_name="annabel"; sqlplus / as sysdba @schema/tables.sql',
+    'NODES=(alpha bravo); mkdir "${NODES[@]}"',
+    "psql -c \"INSERT INTO t (name, key, password) VALUES ('annabel', 'counter', NULL), ('robert', 'balance', '')\"",
+    "TOKEN_RING=alpha ./ctl -p maintenance -a failover",
 ]
 
 
@@ -195,6 +222,12 @@ def test_a_password_within_the_name_of_a_variable_or_function_stays():
     replaced = PasswordVariables(KnownSecrets().plus(["secret"]), "WORD").substitute(script)
     assert replaced.endswith(" ${WORD}")
     assert subprocess.check_output(["bash", "-euc", replaced], env={"WORD": "secret"}) == b"a 1 secret\n"
+
+
+@pytest.mark.parametrize("option", ["--cookie=session=swordfish", "-H 'Cookie: theme=dark; sid=swordfish'"])
+def test_the_value_of_a_cookie_is_hidden_without_its_name(option):
+    learn_script(f"curl {option} localhost")
+    assert redact("read swordfish") == "read ***"
 
 
 def test_the_password_of_a_url_is_also_hidden_when_decoded():

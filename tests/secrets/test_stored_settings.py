@@ -53,10 +53,17 @@ def test_a_campaign_with_a_password_is_rejected(tmp_path, setting):
         "kill: {trigger: {log: AUTH failed}}",
         "script: {inject: 'curl localhost/evict?key=hot-key-1', heal: 'true', verify: 'true'}",
         "script: {inject: 'KEY=counter; kvctl del $KEY', heal: 'true', verify: 'true'}",
+        "script: {inject: ./ctl -p maintenance, heal: 'true', verify: 'true'}",
     ],
 )
 def test_the_words_of_a_log_and_the_keys_of_a_store_are_no_passwords(tmp_path, fault):
     assert load(tmp_path, f"systems: store.yaml\nfaults: [{fault}]").nemesis.streams
+
+
+@pytest.mark.parametrize(("name", "value"), [("TOKEN_RING", "alpha"), ("PASS", "second")])
+def test_an_option_that_only_resembles_a_password_is_accepted(tmp_path, name, value):
+    (tmp_path / "ring.yaml").write_text(DESCRIPTION.replace("mode: fast", f"{name}: none"))
+    assert load(tmp_path, f"systems: {{ring.yaml: {{{name}: {value}}}}}").system.options[name] == value
 
 
 def test_a_password_in_the_settings_of_a_search_is_rejected(tmp_path):

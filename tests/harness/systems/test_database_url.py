@@ -98,6 +98,9 @@ def test_special_characters_in_a_password_work_with_and_without_encoding(passwor
         ("host=db port=5433 user=app password=p&w@;a=b dbname=shop", "postgresql://app@db:5433/shop", "p&w@;a=b"),
         ("host = a,::1 port=5 password='x \\' loc=1' TimeZone=UTC", "postgresql://a:5,[::1]:5", "x ' loc=1"),
         ("dbname=shop host=/run/pg sslmode=disable", "postgresql://%2Frun%2Fpg/shop?sslmode=disable", None),
+        ("host=db search_path=app dbname=shop", "postgresql://db/shop?options=-csearch_path%3Dapp", None),
+        ("host=db search_path = 'a, b'", "postgresql://db?options=-csearch_path%3Da,%5C%20b", None),
+        ("host=db password='x search_path=y'", "postgresql://db", "x search_path=y"),
         ("service=shop connect_timeout=3", "postgresql://?service=shop&connect_timeout=3", None),
     ],
 )
