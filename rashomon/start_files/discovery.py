@@ -16,8 +16,9 @@ from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica
 from rashomon.harness.text import list_first
+from rashomon.start_files.lessons import Lessons, NewLesson
 from rashomon.start_files.procfile import PastedLine
-from rashomon.start_files.trial import LINE_SECONDS, Lessons, LinesTrial, NewLesson
+from rashomon.start_files.trial import LINE_SECONDS, LinesTrial
 from rashomon.start_files.whole_clusters import SeveralServers
 from rashomon.start_lines.data_paths import paths_to_hide
 

@@ -15,7 +15,6 @@ import tempfile
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack, closing, nullcontext, suppress
-from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
@@ -41,6 +40,7 @@ from rashomon.harness.systems.system import System
 from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact
 from rashomon.start_files import erlang
+from rashomon.start_files.lessons import Lessons, NewLesson
 from rashomon.start_files.procfile import CONSOLE_ADVICE, PastedLine, env_file_of, separate_commands
 from rashomon.start_files.trial_input import TrialInput
 from rashomon.start_files.whole_clusters import SeveralServers, has_listening_child, line_of_server
@@ -75,29 +75,6 @@ _STOP_CODES = (0, *(128 + number for number in (signal.SIGINT, signal.SIGQUIT, s
 """The exit codes of a server that was told to stop."""
 _MAX_SERVER_LINE = 50_000
 """A restart passes the line as an argument, whose length the kernel limits."""
-
-
-@dataclass
-class Lessons:
-    """What earlier trials have found out too late. Lines are given by their position in `lines`."""
-
-    lines: list[PastedLine]
-    late: set[int] = field(default_factory=set)
-    """The replicas' lines that end some time after their server listens."""
-    temporary: set[int] = field(default_factory=set)
-    """The steps that start a server and stop it again."""
-    held: set[int] = field(default_factory=set)
-    """The replicas' lines whose server a later line may stop, or that have to start without the other replicas' files."""
-    restarts: dict[int, StartLine] = field(default_factory=dict)
-    """The lines that start a replica's server again, each with its key `starts` or `files_of`."""
-
-    def split(self, position: int, parts: Sequence[PastedLine]) -> None:
-        """Replace a line with its commands. No trial has come beyond it."""
-        self.lines[position : position + 1] = parts
-
-
-class NewLesson(Exception):
-    """The trial has added to its `Lessons`, and has to begin again."""
 
 
 class _EndOfFile(Exception):

@@ -50,6 +50,8 @@ SETTINGS = [
     "(cd /; WORD=lost)",
     "trap 'echo bye' EXIT",
 ]
+LATER_SETTINGS = [setting for setting in SETTINGS if "cd " not in setting and not setting.startswith("[")]
+"""The directories are relative, and a step that fails after the first replica is rejected."""
 DIRECTORIES = ["{D}=data{n}", "{D}=$(mktemp -d)", "mkdir -p all/{n}\n{D}=$PWD/all/{n}"]
 STARTS = [
     'store start ${D} {port} "$WORD"',
@@ -86,7 +88,7 @@ def generate(seed: int, ports: list[int]) -> str:
         for step in choose.sample(STEPS, 3):
             target = choose.randint(1, n)
             lines.append(step.format(D=f"D{target}", port=ports[target - 1], number=len(lines)))
-        lines.append(choose.choice([setting for setting in SETTINGS if "cd " not in setting]))
+        lines.append(choose.choice(LATER_SETTINGS))
     return "\n".join([*lines, ""])
 
 

@@ -1,0 +1,32 @@
+"""What a trial finds out about a line after it has run that line in the wrong way, so that the next trial can do better."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from rashomon.harness.systems.start_lines.lines import StartLine
+from rashomon.start_files.procfile import PastedLine
+
+
+@dataclass
+class Lessons:
+    """The lines of a file, and facts about some of them, which are given by their position in `lines`."""
+
+    lines: list[PastedLine]
+    late: set[int] = field(default_factory=set)
+    """The replicas' lines that end some time after their server listens."""
+    temporary: set[int] = field(default_factory=set)
+    """The steps that start a server and stop it again."""
+    held: set[int] = field(default_factory=set)
+    """The replicas' lines whose server a later line may stop, or that have to start without the other replicas' files."""
+    restarts: dict[int, StartLine] = field(default_factory=dict)
+    """The lines that start a replica's server again, each with its key `starts` or `files_of`."""
+
+    def split(self, position: int, parts: Sequence[PastedLine]) -> None:
+        """Replace a line with its commands. No trial has come beyond it."""
+        self.lines[position : position + 1] = parts
+
+
+class NewLesson(Exception):
+    """The trial has added to its `Lessons`, and has to begin again."""
