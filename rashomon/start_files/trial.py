@@ -141,6 +141,8 @@ class LinesTrial:
         self._stopped_earlier: set[str] = set()
         """The held replicas that had no server when the current line began."""
         self._last_step: PastedLine | None = None
+        self._follows_signal = False
+        """Whether the last step has sent a signal."""
         self._neighbors: Neighbors | None = None
         """The connection of the current line to the replicas."""
         self._inputs = ExitStack()
@@ -281,7 +283,8 @@ class LinesTrial:
         has_exited = not self._script.has_ended  # with `exit` or `exec`
         self._keep_as_step(name)
         self._last_step = pasted
-        if self._neighbors and self._neighbors.signalled:
+        self._follows_signal = bool(self._neighbors and self._neighbors.signalled)
+        if self._follows_signal:
             self._wait(lambda: False, _LINE_SETTLE_SECONDS)  # a server may be stopping
         if pasted.is_named:
             self.lines[-1] = StartLine(run=f"( {pasted.command}\n)")
@@ -397,7 +400,7 @@ class LinesTrial:
             limit = LINE_SECONDS if all_activity.was_idle() else _BUSY_LINE_SECONDS
             is_late = time.monotonic() - began > limit
             ports = {listener.port for listener in self._server_sockets(name)}
-            if _WAIT.fullmatch(pasted.command):  # for servers that keep running
+            if _WAIT.fullmatch(pasted.command) and (is_late or not self._follows_signal):  # the servers keep running
                 self._discard(name)
                 self.lines.pop()
                 raise _EndOfFile
