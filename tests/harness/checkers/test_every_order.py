@@ -138,7 +138,7 @@ def test_verdicts_and_findings_are_right(model: str) -> None:
     verdicts: Counter[str] = Counter()
     for number in range(wanted):
         history, initial = random_history(rng, model)
-        result = check(history, model, initial=initial, linearization=number % 4 == 0)
+        result = check(history, model, initial=initial, literal=True, linearization=number % 4 == 0)
         verdicts[verdict_of_checker(result)] += 1
         error = _find_error(model, history, initial, result)
         assert error is None, f"{error}\n{_describe(model, history, initial, number)}"
