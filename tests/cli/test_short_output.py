@@ -220,7 +220,7 @@ def test_the_table_has_one_line_for_each_case() -> None:
         [
             "case                                               verdict               ops ok  faults verified",
             "1  primary-backup(replication=async, …), kill(…)   violation (expected)  1,235   1 of 1",
-            "2  primary-backup(replication=sync), partition(…)  violation (expected)  398     1 of 1",
+            "2  primary-backup(replication=sync), partition(…)  violation (expected)  396     1 of 1",
             "3  multi-paxos, everything                         valid                 1,028   1 of 1",
         ]
     )

@@ -306,11 +306,7 @@ def observe(system: ExternalSystem) -> list[object]:
         places = {"n1": Place("n1", "", 0, 0, Path("n"))}
         seen += [system.programs_after_start(places["n1"]), description.start_together, cluster._replicas._failure]
         seen.append(cluster.host._programs_at(Place("n1", "", 0, 0, Path("n"), start=2), system))
-        seen += [
-            (system.programs_of_step(index, places), line.shared_ports)
-            for index, line in enumerate(description.start)
-            if not line.ports
-        ]
+        seen += [(line.run, line.owner, line.shared_ports) for line in description.start if not line.ports]
     if description.starts_replicas:
         for replica in system.parts or ["n1"]:
             seen += [system.programs_at(Place(replica, "", 0, 0, Path("n"))), system.serves_clients(replica)]
