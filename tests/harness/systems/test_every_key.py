@@ -40,6 +40,7 @@ from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system, reject_ignored_keys
 from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.systems.place import Place
+from rashomon.harness.systems.start_lines.scripts import LineScript
 from rashomon.harness.workloads.register import Register
 from rashomon.simulation.maelstrom.system import MaelstromOptions
 
@@ -306,6 +307,7 @@ def observe(system: ExternalSystem) -> list[object]:
         places = {"n1": Place("n1", "", 0, 0, Path("n"))}
         seen += [system.programs_after_start(places["n1"]), description.start_together, cluster._replicas._failure]
         seen.append(cluster.host._programs_at(Place("n1", "", 0, 0, Path("n"), start=2), system))
+        seen.append(cluster._replicas._first_command(system.line_of("n1"), LineScript(Path(), 0)))
         seen += [(line.run, line.owner, line.shared_ports) for line in description.start if not line.ports]
     if description.starts_replicas:
         for replica in system.parts or ["n1"]:
