@@ -274,7 +274,7 @@ def test_keys_that_are_converted_to_operation_maps_are_read_and_separated_by_kno
         ]
         assert operations(tmp_path / "out.edn") == expected, where
         verdict = check(record, name, verdict_only=True).verdict
-        assert check(tmp_path / "out.edn", name, verdict_only=True).verdict == verdict, where
+        assert check(tmp_path / "out.edn", name, verdict_only=True, literal=True).verdict == verdict, where
         seen = re.sub(r", :(key|time|index|error|rashomon/\w+) .*", "}", (tmp_path / "out.edn").read_text())
         (tmp_path / "seen.edn").write_text(seen)
         named = "edn-keyed" if len({operation.key for operation in history}) > 1 else "edn"
