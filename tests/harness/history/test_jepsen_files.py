@@ -278,9 +278,9 @@ def test_keys_that_are_converted_to_operation_maps_are_read_and_separated_by_kno
         seen = re.sub(r", :(key|time|index|error|rashomon/\w+) .*", "}", (tmp_path / "out.edn").read_text())
         (tmp_path / "seen.edn").write_text(seen)
         named = "edn-keyed" if len({operation.key for operation in history}) > 1 else "edn"
-        assert check(tmp_path / "seen.edn", name, format=named).verdict == verdict, where
+        assert check(tmp_path / "seen.edn", name, format=named, literal=True).verdict == verdict, where
         try:
-            recognized = check(tmp_path / "seen.edn", name).verdict
+            recognized = check(tmp_path / "seen.edn", name, literal=True).verdict
         except BadInput as error:
             assert "--format edn" in str(error), where
         else:
