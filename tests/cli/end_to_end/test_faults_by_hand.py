@@ -203,6 +203,9 @@ def test_the_walk_in_containers_and_the_end_of_their_faults(monkeypatch: pytest.
         compose.up(PROJECT, ["n3"], {})
         assert_healed(controller)
 
+        rashomon("down")  # a run would reject the values that the walk has written
+        subprocess.run([*compose.compose_command(), "--project-name", PROJECT, "up", "-d"], check=True)
+        wait_for(lambda: states() == ["up"] * 5, 100)
         controller = break_containers()
         with make_cluster("docker", 3, BuiltinReplicas("raft")):
             assert_healed(controller)
