@@ -25,19 +25,19 @@ import grimp
 ROOT = Path(__file__).resolve().parent.parent
 MIN_KILL_RATE = 0.9
 
-_CELL_TESTS = ["runs/test_guarantees.py", "runs/test_held_rules.py"]
+_CELL_TESTS = ["diagnosis/test_guarantees.py", "diagnosis/test_held_rules.py"]
 _FINDING_TESTS = ["explore/test_finding_rules.py", "explore/test_finding_order.py"]
 TESTS_BY_MODULE = {
     "checkers/run/conditions.py": ["checkers/test_conditions.py", "checkers/test_run_verdict.py"],
     "checkers/run/readings.py": ["checkers/test_readings.py"],
     "checkers/run/reversals.py": ["checkers/test_reversals.py"],
     "outcome.py": ["test_tally.py"],
-    "runs/activity.py": [*_CELL_TESTS, "runs/test_activity.py"],
-    "runs/damage.py": ["runs/test_damage.py"],
-    "runs/exposure.py": _CELL_TESTS,
-    "runs/guarantees.py": [*_CELL_TESTS, "runs/test_hidden_violations.py"],
-    "report/held_rules.py": [*_CELL_TESTS, "report/test_rule_table.py"],
-    "report/consistency.py": ["report/test_consistency_table.py"],
+    "diagnosis/activity.py": [*_CELL_TESTS, "diagnosis/test_activity.py"],
+    "diagnosis/damage.py": ["diagnosis/test_damage.py"],
+    "diagnosis/exposure.py": _CELL_TESTS,
+    "diagnosis/guarantees.py": [*_CELL_TESTS, "diagnosis/test_hidden_violations.py"],
+    "diagnosis/held_rules.py": [*_CELL_TESTS, "diagnosis/test_rule_table.py"],
+    "diagnosis/consistency.py": ["diagnosis/test_consistency_table.py"],
     "explore/real/confirmations.py": ["explore/test_confirmations.py"],
     "explore/real/findings.py": _FINDING_TESTS,
     "explore/real/grouping.py": _FINDING_TESTS,

@@ -19,13 +19,13 @@ from rashomon.analysis.saved_runs import find_run, split_case
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.tested_system import TestedSystem, campaign_text, describe_systems
 from rashomon.analysis.version import with_logged_version
+from rashomon.harness.diagnosis.consistency import ConsistencyTable
+from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import Run, SearchState
 from rashomon.harness.outcome import Tally
-from rashomon.harness.report.consistency import ConsistencyTable
-from rashomon.harness.report.fault_kinds import POWER_LOSS
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 

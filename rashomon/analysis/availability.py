@@ -15,10 +15,10 @@ from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.run.availability import Availability
 from rashomon.harness.checkers.run.calls import read_calls
 from rashomon.harness.checkers.run.downtime import CallIndex
+from rashomon.harness.diagnosis.fault_kinds import in_order, kind_of_injection
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.report.fault_kinds import in_order, kind_of_injection
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 

@@ -13,13 +13,13 @@ from rashomon.analysis.stack_trace import continues_after_error, stack_trace
 from rashomon.harness.checkers import guarantees
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START, NOT_RECEIVED
+from rashomon.harness.diagnosis.fault_kinds import CRASH, PAUSE, POWER_LOSS, kind_of_injection
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.sightings import rank_of
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.functions import READS
-from rashomon.harness.report.explanation.path_cause import FAILED_START, NOT_RECEIVED
-from rashomon.harness.report.fault_kinds import CRASH, PAUSE, POWER_LOSS, kind_of_injection
 from rashomon.harness.report.headline import headline_of_finding, lost_counts_by_key, read_causes
 from rashomon.harness.report.log_lines import read_log_lines
 from rashomon.harness.report.operations import read_operations

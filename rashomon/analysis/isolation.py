@@ -16,11 +16,11 @@ from rashomon.analysis.saved_runs import find_run
 from rashomon.harness.checkers.isolation.findings import LOST_WRITE
 from rashomon.harness.checkers.isolation.models import MODEL_OF, MODELS, READ_ATOMIC, IsolationModel, strongest
 from rashomon.harness.checkers.isolation.sql_runs import PARTS, AnomalySummary, PartSummary, indexes_of, title_of_part
+from rashomon.harness.diagnosis.cell_evidence import faults_in_plural
+from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, faults_behind, in_order, kinds_of_injections
 from rashomon.harness.explore.real.state import Run
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.sql_levels import SQL_LEVELS, level_on_standby
-from rashomon.harness.report.cell_evidence import faults_in_plural
-from rashomon.harness.report.fault_kinds import NO_FAULT, faults_behind, in_order, kinds_of_injections
 from rashomon.harness.report.pictures.finding import FindingView, read_findings
 from rashomon.harness.report.run_directory import RunDirectory, read_results, read_run_directory
 from rashomon.harness.text import join_names

@@ -8,7 +8,7 @@ from dataclasses import replace
 from rashomon.analysis.analysis import Analysis
 from rashomon.analysis.findings import AnalyzedFinding
 from rashomon.analysis.sentences import opening_paragraphs
-from rashomon.harness.report.consistency import ConsistencyTable, GuaranteeRow
+from rashomon.harness.diagnosis.consistency import ConsistencyTable, GuaranteeRow
 from rashomon.harness.report.job_summary import JobSummary, SectionPart, SummaryRow, SummarySection
 from rashomon.harness.text import capitalize
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from rashomon.harness.checkers.guarantees import severity_rank
-from rashomon.harness.report.consistency import Cell, ConsistencyTable
-from rashomon.harness.report.fault_kinds import in_order
+from rashomon.harness.diagnosis.consistency import Cell, ConsistencyTable
+from rashomon.harness.diagnosis.fault_kinds import in_order
 
 OPEN_STATES = ("unknown", "not tested")
 

@@ -18,9 +18,9 @@ from rashomon.analysis.availability import READS, WRITES, ServiceGap, position_o
 from rashomon.analysis.saved_runs import find_run, split_case
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.sentences import circumstances, opening_paragraphs, title_of
+from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.history.values import visible
-from rashomon.harness.report.fault_kinds import NO_FAULT
 from rashomon.harness.report.render import environment, policy, style
 from rashomon.harness.text import capitalize, counted
 

@@ -9,9 +9,9 @@ from rashomon.analysis.analysis import Analysis, SystemAnalysis
 from rashomon.analysis.findings import AnalyzedFinding
 from rashomon.analysis.matrix import OPEN_STATES
 from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.report.cell_evidence import faults_in_plural
-from rashomon.harness.report.consistency import ConsistencyTable
-from rashomon.harness.report.fault_kinds import NO_FAULT, in_order
+from rashomon.harness.diagnosis.cell_evidence import faults_in_plural
+from rashomon.harness.diagnosis.consistency import ConsistencyTable
+from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, in_order
 from rashomon.harness.text import capitalize, counted, join_names
 
 _MAX_FINDINGS = 8

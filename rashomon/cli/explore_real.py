@@ -41,6 +41,7 @@ from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.diagnosis.consistency import ConsistencyTable, consistency_as_json
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.consistency import table_of_search
@@ -53,7 +54,6 @@ from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
 from rashomon.harness.outcome import CommandOutcome, Tally
-from rashomon.harness.report.consistency import ConsistencyTable, consistency_as_json
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory

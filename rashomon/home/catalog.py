@@ -32,7 +32,7 @@ from rashomon.home.runs import read_run
 CACHE_FILE = ".home-cache.json"
 _READERS = (
     "home/*.py",
-    "harness/report/consistency.py",
+    "harness/diagnosis/consistency.py",
     "harness/report/summary.py",
     "harness/report/parse_results.py",
     "harness/report/run_directory.py",

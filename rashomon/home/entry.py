@@ -14,7 +14,7 @@ from urllib.parse import quote
 from pydantic import Field
 
 from rashomon.harness.campaign.case_names import SHRUNK
-from rashomon.harness.report.consistency import ConsistencyTable
+from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.report.summary import Status
 from rashomon.harness.run_result import RunGuarantees
 

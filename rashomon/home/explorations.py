@@ -16,13 +16,13 @@ from rashomon.analysis.saved_runs import split_case
 from rashomon.harness.campaign.expectation import anomaly_name
 from rashomon.harness.checkers.result import Verdict, worst
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.errors import EXIT_AS_EXPECTED
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.resume import STATE
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.files import is_locked
-from rashomon.harness.report.consistency import ConsistencyTable
 from rashomon.harness.report.parse_results import VERDICTS
 from rashomon.harness.report.text import as_dictionaries, as_integer, as_number, format_seconds, plain_text
 from rashomon.harness.text import counted, list_first

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from posixpath import join
 
-from rashomon.harness.report.consistency import ConsistencyTable, tables_of_runs
+from rashomon.harness.diagnosis.consistency import ConsistencyTable, tables_of_runs
 from rashomon.harness.report.index import describe_campaign, latest_runs
 from rashomon.home.entry import ExploredCase, ResultEntry, directory_url
 from rashomon.home.findings import FindingMark, FindingTracker

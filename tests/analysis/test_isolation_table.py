@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rashomon.analysis.isolation import LevelTable, Setting
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.report.fault_kinds import NO_FAULT
+from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.run_result import RunResult
 from tests.support.sql_histories import APPEND, READ, checked, lost_update, one_by_one

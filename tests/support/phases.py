@@ -23,6 +23,7 @@ _COMPUTING_PACKAGES = (
     "flows/checkers",
     "harness/campaign",
     "harness/checkers",
+    "harness/diagnosis",
     "harness/explore",
     "harness/history",
     "harness/invariants",

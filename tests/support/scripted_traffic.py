@@ -9,8 +9,8 @@ from rashomon.harness.checkers.models.eventual_set.model import EventualSet
 from rashomon.harness.checkers.models.rule_model import RuleModel
 from rashomon.harness.checkers.result import CheckResult, MessageExplanation
 from rashomon.harness.checkers.rule_checker import check_run_by_rules
+from rashomon.harness.diagnosis.explanation.findings import explain_findings
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS
-from rashomon.harness.report.explanation.findings import explain_findings
 
 SECOND = 10**9
 

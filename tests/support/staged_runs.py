@@ -5,10 +5,10 @@ from __future__ import annotations
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
 from rashomon.harness.checkers.run.liveness import observation
+from rashomon.harness.diagnosis.consistency import tables_of_runs
+from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence
 from rashomon.harness.history.events import FINAL_READS
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.report.consistency import tables_of_runs
-from rashomon.harness.runs.guarantees import GuaranteeEvidence
 from tests.support.specs import spec_of
 
 STEP_NS = 1_500_000_000

@@ -10,8 +10,8 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.cli.output.terminal import VERDICT_STYLE, print_indented, wraps_lines
+from rashomon.harness.diagnosis.consistency import Cell, CellState, ConsistencyTable
 from rashomon.harness.history.values import visible
-from rashomon.harness.report.consistency import Cell, CellState, ConsistencyTable
 
 _STYLE_BY_STATE: dict[CellState, str] = {
     "violated": VERDICT_STYLE["violation"],

@@ -15,6 +15,8 @@ from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_K
 from rashomon.harness.checkers.result import CheckResult, MessageExplanation
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis.explanation.path_cause import NOT_RECEIVED
+from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.findings import damage_of
@@ -23,8 +25,6 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import describe_request, name_of
-from rashomon.harness.report.explanation.path_cause import NOT_RECEIVED
-from rashomon.harness.report.finding_order import worst_first
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted, join_names

@@ -35,9 +35,9 @@ from rashomon.harness.checkers.linearizable.checker import without_other_outcome
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.errors import announced
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.finding_order import worst_first
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.point import CheckedPoint

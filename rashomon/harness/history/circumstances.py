@@ -1,6 +1,6 @@
 """What faults have actually met, as opposed to what was planned for them.
 
-A run measures `FaultCircumstances` for each fault (`runs/exposure.py`). The rules for `held`, the evidence of a cell, the
+A run measures `FaultCircumstances` for each fault (`diagnosis/exposure.py`). The rules for `held`, the evidence of a cell, the
 list of what never occurred, and the confirmation of a fix all read this one structure.
 """
 

@@ -4,7 +4,7 @@
     Stale read: n1 was cut off
     n1 acknowledged a write while it was cut off
 
-A cause is named only if the run shows it. The path of the value shows it best (`explanation/diagnosis.py`). Without a path,
+A cause is named only if the run shows it. The path of the value shows it best (`explanation/path_rules.py`). Without a path,
 a headline names the leader when the value went missing, or a fault that was active while the missed write was made.
 If a system's roles are unknown, the headline says only what the clients observed.
 """
@@ -22,13 +22,13 @@ from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED
 from rashomon.harness.checkers.text.finding_lines import is_invariant
 from rashomon.harness.checkers.text.other_keys import OTHER_KEY
+from rashomon.harness.diagnosis.explanation.path_cause import ALLOW_LAG
+from rashomon.harness.diagnosis.fault_timeline import RoleInterval, has_no_majority, read_roles, replica_order
+from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE, OVERWRITES
-from rashomon.harness.report.explanation.path_cause import ALLOW_LAG
-from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority, read_roles, replica_order
-from rashomon.harness.report.finding_order import worst_first
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
 from rashomon.harness.report.pictures.finding import FindingView, read_findings

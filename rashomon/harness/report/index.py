@@ -11,8 +11,8 @@ from typing import Protocol, TypeVar
 from urllib.parse import quote
 
 from rashomon.harness.campaign.case_names import SHRUNK, without_seed
+from rashomon.harness.diagnosis.consistency import tables_of_runs
 from rashomon.harness.files import is_locked
-from rashomon.harness.report.consistency import tables_of_runs
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.run_directory import is_run_directory
 from rashomon.harness.report.summary import (

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from rashomon.harness.report.consistency import ConsistencyTable
+from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.report.markdown import literal, literal_block, markdown_table, prose
 
 SUMMARY_FILE = "summary.md"

@@ -18,6 +18,8 @@ from rashomon.harness.checkers.text.client_advice import (
     may_come_from_resending,
     question_of_client,
 )
+from rashomon.harness.diagnosis.fault_timeline import read_notes, replica_order
+from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.extensions import (
     FLOWS_EXTENSION,
     load_part,
@@ -25,8 +27,6 @@ from rashomon.harness.extensions import (
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.operations import OperationCounts
-from rashomon.harness.report.fault_timeline import read_notes, replica_order
-from rashomon.harness.report.finding_order import worst_first
 from rashomon.harness.report.headline import Causes, headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, LogLine, LogLines, merge_with_events, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences

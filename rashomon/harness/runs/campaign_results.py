@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import render_bars
+from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.values import visible
 from rashomon.harness.outcome import conclude_runs
-from rashomon.harness.report.finding_order import worst_first
 from rashomon.harness.report.summary import describe_unexpected
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted

@@ -29,6 +29,7 @@ from rashomon.harness.checkers.run.liveness import Liveness
 from rashomon.harness.checkers.run.operation_evidence import has_declarations
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.clusters.recording import RecordedTraffic
+from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event, SavedHistory
@@ -39,7 +40,6 @@ from rashomon.harness.report.log_summary import new_warnings
 from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunGuarantees, RunResult, SurvivingWrite
 from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.evidence_summary import CRASH, LEADER, NETWORK, caveats, summarize_evidence
-from rashomon.harness.runs.guarantees import GuaranteeEvidence, has_guarantees
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance, has_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system

@@ -36,19 +36,19 @@ from pydantic import ValidationError
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
+from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
+from rashomon.harness.diagnosis.explanation.findings import explain_findings, explain_with_recording
+from rashomon.harness.diagnosis.explanation.recorded_findings import RecordedCluster
+from rashomon.harness.diagnosis.explanation.request_steps import name_confirmed_step
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.files import locked
 from rashomon.harness.history.events import HistoryWriter, SavedHistory
 from rashomon.harness.history.validate import validate
-from rashomon.harness.report.explanation.failed_starts import explain_failed_starts
-from rashomon.harness.report.explanation.findings import explain_findings, explain_with_recording
-from rashomon.harness.report.explanation.recorded_findings import RecordedCluster
-from rashomon.harness.report.explanation.request_steps import name_confirmed_step
 from rashomon.harness.report.trace_file import stream_steps
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.crash_evidence import with_crash_evidence
 from rashomon.harness.runs.directories import make_run_directory, save_system
 from rashomon.harness.runs.harness_log import logging_to
 from rashomon.harness.runs.kept_data import keep_data_if_failed

@@ -23,6 +23,7 @@ from pebble import ProcessExpired
 from rashomon.harness.campaign.expectation import Expectation, anomaly_name
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis.consistency import ConsistencyTable, TableBuilder
 from rashomon.harness.errors import EXIT_RUN_FAILED, BadInput, RunFailed
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.executor import (
@@ -35,7 +36,6 @@ from rashomon.harness.explore.executor import (
 )
 from rashomon.harness.invariants.declaration import InvariantsBug
 from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
-from rashomon.harness.report.consistency import ConsistencyTable, TableBuilder
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.explore.coverage import Coverage
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, FindingKind, explore_run

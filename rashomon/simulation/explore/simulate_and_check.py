@@ -14,12 +14,12 @@ from rashomon.harness.checkers.checker import CheckerTraits, Limits
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import causes_first
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.validate import validate
 from rashomon.harness.outcome import SetAside, check_set_aside, settings_of
 from rashomon.harness.run_result import RunGuarantees
-from rashomon.harness.runs.guarantees import GuaranteeEvidence, has_guarantees
 from rashomon.harness.runs.stale_read_chance import has_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system

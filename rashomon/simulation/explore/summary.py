@@ -5,7 +5,7 @@ The file is one JSON object::
     {"format": 1, "campaign", "started": ISO 8601 in UTC, "seconds": real time, "jobs": number of processes,
      "interrupted": true or false, "runs": total of all cases, "virtual_seconds": total of all runs,
      "verdict": the worst verdict of the cases, "as_expected": true or false,
-     "consistency": a table for each case, see rashomon.harness.report.consistency,
+     "consistency": a table for each case, see rashomon.harness.diagnosis.consistency,
      "cases": [{"case", "expect", "verdict", "as_expected", "reason": one sentence,
                 "expected_anomalies", "tolerated_anomalies", "mismatch": as in results.json,
                 "first_seed", "runs", "proving": runs with enough operations, "violations": runs with a finding,
@@ -34,8 +34,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.diagnosis.consistency import consistency_as_json
 from rashomon.harness.explore.saved_searches import write_search_file
-from rashomon.harness.report.consistency import consistency_as_json
 from rashomon.simulation.explore.exploration import CaseResult, DistinctFinding, Exploration
 from rashomon.simulation.explore.save import replay_command, shrink_command
 from rashomon.simulation.generate.run import GENERATOR_VERSION

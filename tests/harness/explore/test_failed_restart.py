@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.diagnosis.consistency import TableBuilder
+from rashomon.harness.diagnosis.held_rules import DECIDED, REACHED_DATA, TRACKED_FILES, HeldRule
 from rashomon.harness.explore.real.consistency import excluded_kinds
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import Run
 from rashomon.harness.explore.real.subject import make_subjects
-from rashomon.harness.report.consistency import TableBuilder
-from rashomon.harness.report.held_rules import DECIDED, REACHED_DATA, TRACKED_FILES, HeldRule
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from rashomon.harness.systems.start_lines.lines import FailedRestart
 from tests.support.search_runs import STORE

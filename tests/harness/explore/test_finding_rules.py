@@ -8,6 +8,7 @@ import pytest
 
 from rashomon.harness.checkers.guarantees import TRANSACTIONS_ISOLATED
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.diagnosis.explanation.request_steps import StepFinding
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.explore.real.findings import (
     add_findings,
@@ -21,7 +22,6 @@ from rashomon.harness.explore.real.findings import (
 from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, Run, SearchState, SuspectedPoints, Version
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import TriedStep
-from rashomon.harness.report.explanation.request_steps import StepFinding
 from tests.support.search_runs import (
     KILL_ALL,
     KILL_AT_STEP,

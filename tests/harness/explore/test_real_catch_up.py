@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
+from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
+from rashomon.harness.diagnosis.fault_kinds import RESTART, planned_kinds
+from rashomon.harness.diagnosis.held_rules import MISSED_WRITES
 from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.consistency import table_of_search
-from rashomon.harness.report.explanation.path_cause import FAILED_START
-from rashomon.harness.report.fault_kinds import RESTART, planned_kinds
-from rashomon.harness.report.held_rules import MISSED_WRITES
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from tests.harness.explore.test_real_search import OPENING, VALID, describe, faults_of, has_strace, play, search_of  # noqa: F401
 from tests.support.staged_runs import RECOVERY

@@ -10,12 +10,12 @@ import pytest
 from rich.console import Console
 
 from rashomon.cli.output.real_progress import print_estimate
+from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.resume import STATE, find_resumption
 from rashomon.harness.explore.real.saved_choices import fit_choice
-from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from tests.harness.explore.test_real_search import (  # noqa: F401
     DUMP,

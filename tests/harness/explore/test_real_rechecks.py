@@ -12,6 +12,7 @@ from inline_snapshot import snapshot
 from rashomon.cli.output.real_coverage import describe_recheck
 from rashomon.harness.checkers.guarantees import READS_CURRENT, WRITES_KEPT
 from rashomon.harness.crash_points import ANY, HeldCall
+from rashomon.harness.diagnosis.held_rules import DECIDED
 from rashomon.harness.explore.real.findings import add_findings, count_attempt
 from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.state import (
@@ -25,7 +26,6 @@ from rashomon.harness.explore.real.state import (
 )
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
-from rashomon.harness.report.held_rules import DECIDED
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from tests.support.search_runs import choice_of
 

@@ -12,6 +12,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.diagnosis.explanation.request_steps import StepFinding, attribute_findings, name_confirmed_step
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.findings import count_attempt
@@ -19,7 +20,6 @@ from rashomon.harness.explore.real.resume import campaign_path, new_state, save_
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
-from rashomon.harness.report.explanation.request_steps import StepFinding, attribute_findings, name_confirmed_step
 from tests.support.manual import STORE_DESCRIPTION
 from tests.support.search_runs import subjects_of
 

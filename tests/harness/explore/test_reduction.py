@@ -9,6 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.crash_points import HeldCall
+from rashomon.harness.diagnosis.explanation.request_steps import StepFinding
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS
 from rashomon.harness.explore.real.reduce import next_candidate, record_attempt
 from rashomon.harness.explore.real.repeats import Repeats
@@ -21,7 +22,6 @@ from rashomon.harness.explore.real.state import (
     Version,
 )
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.report.explanation.request_steps import StepFinding
 from tests.support.search_runs import (
     KILL_ALL,
     KILL_AT_STEP,

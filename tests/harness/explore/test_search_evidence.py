@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from rashomon.cli.output.real_coverage import describe_ballast
+from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.history.circumstances import MIB, FaultCircumstances
-from rashomon.harness.report.fault_kinds import planned_kinds
 from rashomon.harness.run_result import Damage, RunGuarantees
+from tests.harness.diagnosis.test_circumstances import held
 from tests.harness.explore.test_real_rechecks import earlier_loss, lost_under, repeat, with_tests
 from tests.harness.explore.test_real_search import OPENING, VALID, describe, has_strace, play, search_of  # noqa: F401
-from tests.harness.runs.test_circumstances import held
 from tests.support.staged_runs import WRITES
 
 pytestmark = pytest.mark.slow

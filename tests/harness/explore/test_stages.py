@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
+from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.explore.real.outcomes import measure_failovers
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.stages import single_stages
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import pair_events
-from rashomon.harness.report.fault_kinds import planned_kinds
 from tests.harness.explore.test_real_search import (  # noqa: F401
     POSSIBLE_PATTERNS,
     VALID,

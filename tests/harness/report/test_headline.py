@@ -10,10 +10,10 @@ from inline_snapshot import snapshot
 
 from rashomon.faults.processes import STILL_STARTING
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
+from rashomon.harness.diagnosis.fault_timeline import RoleInterval, has_no_majority
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operation_errors import connect_failure
-from rashomon.harness.report.explanation.failed_starts import explain_failed_starts
-from rashomon.harness.report.fault_timeline import RoleInterval, has_no_majority
 from rashomon.harness.report.headline import Causes, headline, read_causes
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.parse_results import parse_results

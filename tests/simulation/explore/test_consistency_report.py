@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rashomon.harness.report.fault_kinds import planned_kinds
+from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.simulation.explore.exploration import CaseResult
 from rashomon.simulation.explore.simulate_and_check import explore_run

@@ -13,6 +13,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
+from rashomon.harness.diagnosis.consistency import kept_cluster_down
+from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS
+from rashomon.harness.diagnosis.held_rules import MISSED_WRITES, REACHED_DATA, LeaderHits
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import (
     CATCH_UP_RUNS,
@@ -25,9 +28,6 @@ from rashomon.harness.explore.real.playbook import (
 )
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import Trial
-from rashomon.harness.report.consistency import kept_cluster_down
-from rashomon.harness.report.fault_kinds import POWER_LOSS
-from rashomon.harness.report.held_rules import MISSED_WRITES, REACHED_DATA, LeaderHits
 from rashomon.harness.run_result import RunGuarantees
 
 

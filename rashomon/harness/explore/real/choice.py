@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from rashomon.harness.report.fault_kinds import kinds_of_faults
+from rashomon.harness.diagnosis.fault_kinds import kinds_of_faults
 from rashomon.harness.workloads.value_kinds import ValueKind
 
 PARTIAL_WRITES = "partial_writes"

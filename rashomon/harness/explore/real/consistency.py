@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import PurePath
 
+from rashomon.harness.diagnosis.consistency import ConsistencyTable, TableBuilder
+from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, kind_of_fault, planned_kinds
 from rashomon.harness.explore.real.failed_restart import why_no_restart
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import Trial
-from rashomon.harness.report.consistency import ConsistencyTable, TableBuilder
-from rashomon.harness.report.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, kind_of_fault, planned_kinds
 
 
 def failing_kinds(subject: Subject) -> dict[str, str]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from rashomon.harness.diagnosis.fault_kinds import RESTART
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.report.fault_kinds import RESTART
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.system import System
 

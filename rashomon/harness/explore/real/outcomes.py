@@ -14,6 +14,9 @@ from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.diagnosis.damage import period_of_proof
+from rashomon.harness.diagnosis.explanation.request_steps import attribute_findings
+from rashomon.harness.diagnosis.fault_kinds import faults_behind, kind_of_injection, kinds_of_faults, planned_kinds
 from rashomon.harness.explore.real.coverage import measure_coverage
 from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.load import is_overwhelmed
@@ -31,10 +34,7 @@ from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
-from rashomon.harness.report.explanation.request_steps import attribute_findings
-from rashomon.harness.report.fault_kinds import faults_behind, kind_of_injection, kinds_of_faults, planned_kinds
 from rashomon.harness.run_result import Damage, RunResult
-from rashomon.harness.runs.damage import period_of_proof
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS

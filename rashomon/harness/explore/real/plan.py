@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.randomness import rng_for
+from rashomon.harness.diagnosis.fault_kinds import USUAL_KINDS, kinds_of_faults
 from rashomon.harness.engine.idle_time import SETTLING_SECONDS
 from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice, split_named
 from rashomon.harness.explore.real.playbook import (
@@ -46,7 +47,6 @@ from rashomon.harness.explore.real.variants import (
 )
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.request_steps import Exchange
-from rashomon.harness.report.fault_kinds import USUAL_KINDS, kinds_of_faults
 from rashomon.harness.workloads import WORKLOADS
 
 _LIMITS_EVERY = 3

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
 from rashomon.harness.explore.real.ballast_runs import mib_between_crashes, works_alone
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.findings import damage_of
@@ -17,7 +18,6 @@ from rashomon.harness.explore.real.point_runs import RUN_SECONDS, point_run, wit
 from rashomon.harness.explore.real.state import PointProgress, Purpose, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
-from rashomon.harness.report.explanation.path_cause import FAILED_START
 from rashomon.harness.run_result import Damage
 
 _FIRST_RUN_SECONDS = 15

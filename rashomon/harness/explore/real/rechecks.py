@@ -17,13 +17,13 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from rashomon.harness.crash_points import ANY, files_of_point
+from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
+from rashomon.harness.diagnosis.held_rules import RULE_BY_NAME, explain_shortfall
 from rashomon.harness.explore.real.point_runs import with_more_points
 from rashomon.harness.explore.real.state import EarlierFinding, Purpose, RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.circumstances import EVENT_BY_FILE_STATE, FaultCircumstances
 from rashomon.harness.history.point_coverage import PointCoverage
-from rashomon.harness.report.fault_kinds import NO_FAULT
-from rashomon.harness.report.held_rules import RULE_BY_NAME, explain_shortfall
 from rashomon.harness.text import join_names
 
 _ATTEMPTS_PER_REPEAT = 2

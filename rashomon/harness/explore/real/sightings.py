@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from pydantic import BaseModel, Field
 
 from rashomon.harness.checkers.guarantees import LOSSES, REPLICAS_RECOVER, severity_rank
+from rashomon.harness.diagnosis.explanation.path_cause import PLACE_MARK
+from rashomon.harness.diagnosis.fault_kinds import CRASH, MEMBERSHIP, NETWORK, PAUSE, RESTART
 from rashomon.harness.explore.real.choice import RunChoice
-from rashomon.harness.report.explanation.path_cause import PLACE_MARK
-from rashomon.harness.report.fault_kinds import CRASH, MEMBERSHIP, NETWORK, PAUSE, RESTART
 from rashomon.harness.run_result import Damage
 
 _FAILOVER_KINDS = frozenset({NETWORK, PAUSE, CRASH, RESTART, MEMBERSHIP})

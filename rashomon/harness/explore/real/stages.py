@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from rashomon.harness.diagnosis.fault_kinds import NETWORK
 from rashomon.harness.explore.real.choice import FaultItem, RunChoice, Stage, schedule_of, split_named
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import FIRST_OF_THEIR_KIND, PATTERNS
 from rashomon.harness.explore.real.trials import Trial
-from rashomon.harness.report.fault_kinds import NETWORK
 
 _MIN_CLUSTER_SECONDS = 8.0
 """A cheaper cluster is not shared, because a later stage can repair what an earlier one has damaged."""

@@ -13,6 +13,8 @@ from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.crash_points import HeldCall
+from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
+from rashomon.harness.diagnosis.held_rules import DECIDED, TRACKED_FILES
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.sightings import DamageSighting
 from rashomon.harness.explore.real.values import Acceptance
@@ -22,8 +24,6 @@ from rashomon.harness.history.flow_trials import PairProgress
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.outcome import ExecutedRun, SetAside, Tally
-from rashomon.harness.report.fault_kinds import NO_FAULT
-from rashomon.harness.report.held_rules import DECIDED, TRACKED_FILES
 from rashomon.harness.run_result import Damage, RunGuarantees
 from rashomon.harness.text import counted
 from rashomon.harness.workloads.value_kinds import ValueKind

@@ -19,6 +19,7 @@ from rashomon.harness.campaign.requirements import check_upgrades
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.clusters.capabilities import why_not_on_this_processor
 from rashomon.harness.clusters.power import why_no_tracing
+from rashomon.harness.diagnosis.fault_kinds import RESTART
 from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice, split_named
 from rashomon.harness.explore.real.failed_restart import why_no_restart
@@ -26,7 +27,6 @@ from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, FAULTS_BETWEE
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
 from rashomon.harness.history.flow_trials import FLOWS, STEP_FAULTS
 from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.report.fault_kinds import RESTART
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, NemesisSpec, RunSpec
 from rashomon.harness.systems.by_name import make_system

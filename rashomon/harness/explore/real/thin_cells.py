@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from rashomon.harness.diagnosis.cell_evidence import faults_in_plural, needs_more_work
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.stages import has_plain_schedule, with_longer_start
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import Trial
-from rashomon.harness.report.cell_evidence import faults_in_plural, needs_more_work
 
 _EXTRA_SECONDS = 8
 

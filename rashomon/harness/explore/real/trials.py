@@ -8,6 +8,7 @@ from typing import Any, Literal, NamedTuple, Protocol
 
 from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import Verdict
+from rashomon.harness.diagnosis.explanation.request_steps import StepFinding
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.point_suspects import Suspects
 from rashomon.harness.explore.real.state import Purpose, RunCoverage
@@ -18,7 +19,6 @@ from rashomon.harness.history.flow_trials import PairProgress, Schedule, Unfinis
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.outcome import SetAside
-from rashomon.harness.report.explanation.request_steps import StepFinding
 from rashomon.harness.run_result import Damage, RunGuarantees
 from rashomon.harness.workloads.value_kinds import ValueKind
 

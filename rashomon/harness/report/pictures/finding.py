@@ -23,8 +23,8 @@ from itertools import count
 
 from rashomon.harness.checkers.result import CheckResult, CrashEvidence, Finding, MessageExplanation
 from rashomon.harness.checkers.text.finding_lines import FindingLines, split_finding
+from rashomon.harness.diagnosis.fault_timeline import replica_order
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding
 from rashomon.harness.report.pictures.proof_axis import Gap, OrderAxis, Tick, TimeAxis
 from rashomon.harness.report.text import as_sentences, format_duration, format_time, plain_text, shorten_with_length

@@ -13,7 +13,7 @@ import sys
 
 import pytest
 
-from rashomon.harness.report.fault_kinds import USUAL_KINDS
+from rashomon.harness.diagnosis.fault_kinds import USUAL_KINDS
 from tests.support import opening_search
 from tests.support.flawed_designs import Design, generate
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES

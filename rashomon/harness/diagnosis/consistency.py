@@ -1,0 +1,380 @@
+"""The consistency report: a table that says for one system which guarantees held under which kinds of fault.
+
+                        no fault   network     pause   crash   power loss
+    writes are kept     held       finding 1   held    held    finding 2
+    reads are current   held       finding 3   held    held    not tested
+
+The table only adds up the `RunGuarantees` of runs, and never changes a verdict. `held_rules.py` says what earns a cell.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from typing import Any, Literal, NamedTuple
+
+from rashomon.faults.targets import LEADER
+from rashomon.harness.checkers.guarantees import (
+    DELETES_KEPT,
+    DELIVERED_ONCE,
+    INVARIANTS_HOLD,
+    ORDER_KEPT,
+    READS_CURRENT,
+    RESULTS_CORRECT,
+    WRITES_KEPT,
+    severity_rank,
+)
+from rashomon.harness.checkers.run.liveness import NO_PROGRESS
+from rashomon.harness.diagnosis.cell_evidence import describe_evidence, describe_never_met, misses_dequeue, why_thin
+from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
+from rashomon.harness.diagnosis.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, RESTART, in_order
+from rashomon.harness.diagnosis.held_rules import ALL_DELIVERED, LEADER_HIT, RULE_BY_NAME, RULES, LeaderHits
+from rashomon.harness.history.circumstances import FaultCircumstances
+from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
+from rashomon.harness.text import counted, join_names
+
+CellState = Literal["violated", "missing", "silent", "measured", "held", "unknown", "not tested"]
+_MISSING = "missing"
+_PARTICIPLE_BY_GUARANTEE = {DELIVERED_ONCE: "repeated", ORDER_KEPT: "reordered"}
+_NO_SUCH_FAULT = "No run has had such a fault. Add one to `faults`, or let a search run longer."
+_NO_CLEAN_STOP = (
+    "No run has stopped a replica cleanly; a restart after a kill counts as a crash. Add `restart` to `faults`, or let a "
+    "search run longer."
+)
+_EARLIER_RULES = "recorded by version 0.4.0, whose rules were weaker"
+_ONLY_WITH_OTHERS = "A violation has occurred only next to other clusters so far. Search again with --jobs 1 --seed N."
+_NEVER_RESTARTED = "The replicas did not return after all had been down, so their data was not checked."
+_HIDDEN_BY_OUTAGE = (WRITES_KEPT, DELETES_KEPT, READS_CURRENT)
+_FAILS_IN_CRASH = (
+    "A power loss includes a crash, under which the guarantee was violated. That finding hides other causes."
+)
+_FAILS_WITHOUT_FAULT = "The guarantee was violated even without a fault. That finding hides other causes."
+_NO_REASON = "Version 0.4.0 recorded no reason. Run again."
+
+
+@dataclass(frozen=True)
+class CellEntry:
+    """A statement in a cell, and the name of the run directory that shows it. The name is empty if the run was not saved."""
+
+    text: str
+    run: str = ""
+
+
+@dataclass(frozen=True)
+class Cell:
+    faults: str
+    state: CellState
+    evidence: tuple[CellEntry, ...]
+    reason: str = field(default="", kw_only=True)
+    """With `unknown` and `not tested`, why the cell has that state, and what to change."""
+    rests_on: str = field(default="", kw_only=True)
+    """With `held`, the runs and the evidence."""
+    met: FaultCircumstances | None = field(default=None, kw_only=True)
+    """With `held`, what the faults of all those runs have met, if the runs have recorded it."""
+    thin: str = field(default="", kw_only=True)
+    """With `held`, why the evidence is thin, if it is."""
+
+    @property
+    def text(self) -> str:
+        return ", ".join(evidence.text for evidence in self.evidence)
+
+    @property
+    def marked_text(self) -> str:
+        return f"{self.text} (thin)" if self.thin else self.text
+
+
+@dataclass(frozen=True)
+class GuaranteeRow:
+    guarantee: str
+    cells: tuple[Cell, ...]
+
+
+class CellReason(NamedTuple):
+    state: CellState
+    cells: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"{self.state}: {self.cells}. {self.text}"
+
+
+@dataclass(frozen=True)
+class ConsistencyTable:
+    system: str
+    rows: tuple[GuaranteeRow, ...]
+    never_met: tuple[str, ...] = ()
+    """Sentences about the circumstances that never occurred."""
+
+    @property
+    def columns(self) -> list[str]:
+        return [cell.faults for row in self.rows[:1] for cell in row.cells]
+
+    @property
+    def reasons(self) -> list[CellReason]:
+        """An entry for each reason why cells are `unknown` or `not tested`."""
+        kinds_by_reason: dict[tuple[CellState, str], dict[str, list[str]]] = {}
+        for row in self.rows:
+            for cell in filter(lambda cell: cell.reason, row.cells):
+                kinds_by_guarantee = kinds_by_reason.setdefault((cell.state, cell.reason), {})
+                kinds_by_guarantee.setdefault(row.guarantee, []).append(cell.faults)
+        reasons = [CellReason(state, self._name(cells), text) for (state, text), cells in kinds_by_reason.items()]
+        return sorted(reasons, key=lambda reason: reason.state != "unknown")
+
+    @property
+    def thin_cells(self) -> list[str]:
+        """A sentence for each reason why the evidence of a `held` is thin."""
+        cells_by_reason: dict[str, dict[str, list[str]]] = {}
+        for row in self.rows:
+            for cell in filter(lambda cell: cell.thin, row.cells):
+                cells_by_reason.setdefault(cell.thin, {}).setdefault(row.guarantee, []).append(cell.faults)
+        return [f"{self._name(cells)}: {reason}." for reason, cells in cells_by_reason.items()]
+
+    def _name(self, kinds_by_guarantee: Mapping[str, Sequence[str]]) -> str:
+        """Name a set of cells, as in `"replicas recover" under pause and crash`."""
+        guarantees_by_kinds: dict[tuple[str, ...], list[str]] = {}
+        for guarantee, kinds in kinds_by_guarantee.items():
+            guarantees_by_kinds.setdefault(tuple(kinds), []).append(f'"{guarantee}"')
+        parts = []
+        for kinds, guarantees in guarantees_by_kinds.items():
+            rows = "all guarantees" if len(guarantees) == len(self.rows) else join_names(guarantees)
+            parts.append(rows if len(kinds) == len(self.columns) else f"{rows} under {join_names(kinds)}")
+        return "; ".join(parts)
+
+
+class _Sighting(NamedTuple):
+    guarantee: str
+    label: str
+    faults: frozenset[str]
+
+
+def kept_cluster_down(damage: Damage) -> bool:
+    """Return whether a replica could not start, or nothing succeeded, after all replicas had been down."""
+    return damage.were_all_down and (damage.cause.startswith(FAILED_START) or damage.anomaly == NO_PROGRESS)
+
+
+@dataclass
+class TableBuilder:
+    """Collects the runs of one system. Its size does not grow with their number."""
+
+    system: str
+    columns: set[str] = field(default_factory=set)
+    """The kinds of fault that get a column even if no run has tested them."""
+    reason_by_excluded_kind: Mapping[str, str] = field(default_factory=dict)
+    """Why no run will have such a fault, and what to change."""
+    unknown_kinds: Sequence[str] = ()
+    """The excluded kinds for which that reason replaces `not tested` with `unknown`."""
+    _guarantees: set[str] = field(default_factory=set)
+    _best_by_cell: dict[tuple[str, str], tuple[GuaranteeTest | MissedTest, str]] = field(default_factory=dict)
+    _held_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
+    _earlier_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The runs with `held` that have not recorded their circumstances."""
+    _met_by_cell: dict[tuple[str, str], FaultCircumstances] = field(default_factory=dict)
+    _runs_with_missing_elements: dict[tuple[str, str], tuple[int, str]] = field(default_factory=dict)
+    """By cell, the number of runs that only `ALL_DELIVERED` has kept from `held`, and the latest of them."""
+    _met_by_kind: dict[str, FaultCircumstances] = field(default_factory=dict)
+    _unrecorded_kinds: set[str] = field(default_factory=set)
+    """The kinds of fault in runs of earlier versions. It is unknown what these faults have met."""
+    _doubts: set[str] = field(default_factory=set)
+    _doubted_run_by_cell: dict[tuple[str, str], str] = field(default_factory=dict)
+    _leader_hits: LeaderHits = field(default_factory=LeaderHits)
+    _injected_kinds: set[str] = field(default_factory=set)
+    _fatal_kinds: set[str] = field(default_factory=set)
+    """The kinds of fault that have stopped all replicas, and kept one from starting again."""
+    _run_by_sighting: dict[_Sighting, str] = field(default_factory=dict)
+
+    def add_run(self, guarantees: RunGuarantees, run: str) -> None:
+        """Add a run, and label its damage with the names of its anomalies."""
+        self.add_tests(guarantees, run)
+        for damage in guarantees.damage:
+            if damage.is_confirmed:
+                self.add_finding(damage.anomaly, damage, run)
+
+    def add_tests(self, guarantees: RunGuarantees, run: str) -> None:
+        """Add everything about a run except its confirmed damage."""
+        self._guarantees.update(guarantees.names)
+        self._doubts.update(guarantees.doubts)
+        self._leader_hits.add(guarantees)
+        for kind, met in guarantees.met.items():
+            self._met_by_kind[kind] = _add(self._met_by_kind.get(kind), met)
+        tests: list[GuaranteeTest | MissedTest] = [*guarantees.tests, *guarantees.missed]
+        if not (guarantees.met or any(test.met for test in guarantees.tests)):
+            self._unrecorded_kinds.update(test.faults for test in tests)
+        for test in tests:
+            cell = (test.guarantee, test.faults)
+            self.columns.add(test.faults)
+            self._injected_kinds.add(test.faults)
+            if isinstance(test, GuaranteeTest) and test.outcome == "held" and test.detail:
+                self._add_evidence(cell, test.met)
+            if test.reason == ALL_DELIVERED.name:
+                count, _ = self._runs_with_missing_elements.get(cell, (0, ""))
+                self._runs_with_missing_elements[cell] = count + 1, run
+            if cell not in self._best_by_cell or _weight(test) > _weight(self._best_by_cell[cell][0]):
+                self._best_by_cell[cell] = test, run
+        for damage in guarantees.damage:
+            if not damage.is_confirmed:
+                self.add_finding(_MISSING, damage, run)
+
+    def _add_evidence(self, cell: tuple[str, str], met: FaultCircumstances | None) -> None:
+        if met is None:
+            self._earlier_runs_by_cell[cell] += 1
+        else:
+            self._held_runs_by_cell[cell] += 1
+            self._met_by_cell[cell] = _add(self._met_by_cell.get(cell), met)
+
+    def add_finding(self, label: str, damage: Damage, run: str) -> None:
+        faults = frozenset(damage.faults or [NO_FAULT])
+        self._guarantees.add(damage.guarantee)
+        self.columns |= faults
+        if kept_cluster_down(damage):
+            self._fatal_kinds |= faults
+        sighting = _Sighting(damage.guarantee, label, faults)
+        self._run_by_sighting[sighting] = self._run_by_sighting.get(sighting) or run
+
+    def add_doubt(self, damage: Damage, run: str) -> None:
+        """Add damage that has occurred only next to other clusters."""
+        for kind in damage.faults or [NO_FAULT]:
+            self._doubted_run_by_cell.setdefault((damage.guarantee, kind), run)
+
+    def build(self, run_by_label: Mapping[str, str] | None = None) -> ConsistencyTable | None:
+        """Return the table, or None if it is empty. `run_by_label` names the runs that were saved after they were added."""
+        if run_by_label:
+            for sighting in self._run_by_sighting:
+                self._run_by_sighting[sighting] = run_by_label.get(sighting.label, "")
+        columns = in_order(self.columns)
+        sightings = list(self._smallest_sightings())
+        violated = {sighting.guarantee for sighting in sightings}
+        # These rows say little while they hold, next to the rows about lost data.
+        minor = {RESULTS_CORRECT, INVARIANTS_HOLD} - violated if WRITES_KEPT in self._guarantees else set()
+        rows = [
+            GuaranteeRow(guarantee, tuple(self._cell(guarantee, kind, sightings) for kind in columns))
+            for guarantee in sorted(self._guarantees - minor, key=lambda name: (severity_rank(name), name))
+        ]
+        recorded = {kind: met for kind, met in self._met_by_kind.items() if kind not in self._unrecorded_kinds}
+        never_met = describe_never_met(recorded)
+        return ConsistencyTable(self.system, tuple(rows), tuple(never_met)) if rows and columns else None
+
+    def _smallest_sightings(self) -> Iterable[_Sighting]:
+        """Leave out a sighting under several kinds of fault if the same finding needs only some of them."""
+        for sighting in self._run_by_sighting:
+            related = (other for other in self._run_by_sighting if other.guarantee == sighting.guarantee)
+            same = (other for other in related if sighting.label in (other.label, _MISSING))
+            if not any(other.faults < sighting.faults for other in same):
+                yield sighting
+
+    def _cell(self, guarantee: str, kind: str, sightings: Sequence[_Sighting]) -> Cell:
+        run_by_label: dict[str, str] = {}
+        for sighting in sightings:
+            if sighting.guarantee == guarantee and kind in sighting.faults:
+                run_by_label.setdefault(sighting.label, self._run_by_sighting[sighting])
+        missing = run_by_label.pop(_MISSING, None)
+        if run_by_label:
+            return Cell(kind, "violated", tuple(CellEntry(label, run) for label, run in run_by_label.items()))
+        if missing is not None:
+            return Cell(kind, "missing", (CellEntry(_MISSING, missing),))
+        if (guarantee, kind) in self._doubted_run_by_cell:
+            return _open_cell(kind, "unknown", _ONLY_WITH_OTHERS, self._doubted_run_by_cell[guarantee, kind])
+        best = self._best_by_cell.get((guarantee, kind))
+        if kind in self.unknown_kinds and (best is None or isinstance(best[0], MissedTest)):
+            return _open_cell(kind, "unknown", self.reason_by_excluded_kind[kind])
+        if best is None:
+            return _open_cell(kind, "not tested", self._why_no_test(kind))
+        if isinstance(best[0], MissedTest) and guarantee in _HIDDEN_BY_OUTAGE and kind in self._fatal_kinds:
+            return _open_cell(kind, "not tested", _NEVER_RESTARTED)
+        cell = self._cell_of_test(*best)
+        reason_by_included_kind = {NO_FAULT: _FAILS_WITHOUT_FAULT} | (
+            {CRASH: _FAILS_IN_CRASH} if kind == POWER_LOSS else {}
+        )
+        for included, reason in reason_by_included_kind.items() if cell.state == "held" and kind != NO_FAULT else ():
+            if (other := self._cell(guarantee, included, sightings)).state == "violated":
+                return _open_cell(kind, "unknown", reason, other.evidence[0].run)
+        return cell
+
+    def _why_no_test(self, kind: str) -> str:
+        if kind in self._injected_kinds:
+            return "No run with such a fault has checked this guarantee. Add a case, or let a search run longer."
+        return self.reason_by_excluded_kind.get(kind, _NO_CLEAN_STOP if kind == RESTART else _NO_SUCH_FAULT)
+
+    def _cell_of_test(self, test: GuaranteeTest | MissedTest, run: str) -> Cell:
+        kind = test.faults
+        if isinstance(test, MissedTest):
+            return _open_cell(kind, "not tested", _explain(test.reason))
+        if test.outcome == "unknown":
+            return _open_cell(kind, "unknown", _explain(test.reason, test.detail), run)
+        if test.outcome != "held":
+            return Cell(kind, test.outcome, (CellEntry(_describe(test), run),))
+        for rule in RULES:
+            if rule.name in self._doubts and rule.applies_to(test.guarantee, kind):
+                return _open_cell(kind, "unknown", rule.explain(), run)
+        if missing := self._leader_hits.missing(test.guarantee, kind):
+            targets = "the leader" if missing == [LEADER] else f"each of {join_names(missing)}"
+            return _open_cell(kind, "not tested", LEADER_HIT.explain(f"no conclusive run has hit {targets}"))
+        return self._held_cell(test, run)
+
+    def _held_cell(self, test: GuaranteeTest, run: str) -> Cell:
+        guarantee, kind = test.guarantee, test.faults
+        met = self._met_by_cell.get((guarantee, kind))
+        others = self._earlier_runs_by_cell[guarantee, kind]
+        if met is None:
+            evidence, thin = test.detail or _EARLIER_RULES, ""
+            others -= 1
+        else:
+            evidence = describe_evidence(guarantee, kind, met, self._held_runs_by_cell[guarantee, kind])
+            thin = why_thin(guarantee, kind, met)
+        more = f"; {counted(others, 'more run')}" if others > 0 else ""
+        count, doubtful_run = self._runs_with_missing_elements.get((guarantee, kind), (0, ""))
+        if (
+            count and met and misses_dequeue(guarantee, kind, met)
+        ):  # only the doubtful runs could have provoked the loss
+            return _open_cell(kind, "unknown", ALL_DELIVERED.explain(), doubtful_run)
+        if count:
+            more += f"; {counted(count, 'other run')} lacked elements that interrupted dequeues may have taken"
+        return Cell(kind, "held", (CellEntry("held", run),), rests_on=evidence + more, met=met, thin=thin)
+
+
+def _add(known: FaultCircumstances | None, met: FaultCircumstances) -> FaultCircumstances:
+    return met if known is None else FaultCircumstances.total([known, met], of_one_run=False)
+
+
+def _open_cell(kind: str, state: CellState, reason: str, run: str = "") -> Cell:
+    return Cell(kind, state, (CellEntry(state, run),), reason=reason)
+
+
+def _explain(rule: str, detail: str = "") -> str:
+    return RULE_BY_NAME[rule].explain(detail) if rule in RULE_BY_NAME else _NO_REASON
+
+
+def _weight(test: GuaranteeTest | MissedTest) -> tuple[int, float]:
+    """Return a sort key under which the result that decides a cell comes last.
+
+    A `held` of version 0.4.0, which has no `detail`, yields to anything that a newer run says about its cell.
+    """
+    if isinstance(test, MissedTest) or test.outcome == "unknown":
+        return (2, RULES.index(RULE_BY_NAME[test.reason])) if test.reason in RULE_BY_NAME else (0, 0)
+    if test.outcome == "held":
+        return (3 if test.detail else 1), 0
+    return (4 if test.outcome == "measured" else 5), test.stale_ms or test.elements
+
+
+def _describe(test: GuaranteeTest) -> str:
+    if test.outcome == "silent":
+        return f"{join_names(test.replicas)} never served again"
+    if participle := _PARTICIPLE_BY_GUARANTEE.get(test.guarantee):
+        return f"{test.elements or 'none'} {participle}"
+    if not test.stale_ms:
+        return "none stale"
+    amount = f"{test.stale_ms / 1000:.1f} s" if test.stale_ms >= 1000 else f"{max(1, round(test.stale_ms))} ms"
+    return f"up to {amount} stale"
+
+
+def tables_of_runs(runs: Iterable[tuple[str, RunGuarantees | None, str]]) -> list[ConsistencyTable]:
+    """Return a table for each system. Each run is given as its system, its guarantees and the name of its directory."""
+    builder_by_system: dict[str, TableBuilder] = {}
+    for system, guarantees, directory in runs:
+        if guarantees is not None:
+            builder_by_system.setdefault(system, TableBuilder(system)).add_run(guarantees, directory)
+    return [table for builder in builder_by_system.values() if (table := builder.build())]
+
+
+def consistency_as_json(tables: Sequence[ConsistencyTable]) -> list[dict[str, Any]]:
+    return [asdict(table) for table in tables]

@@ -1,0 +1,100 @@
+"""Adds to the findings that follow a kill what is needed to check them without Rashomon: see `CrashEvidence`."""
+
+from __future__ import annotations
+
+import math
+import shutil
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from rashomon.harness.checkers.result import CheckResult, CrashEvidence, Finding, KeptFiles
+from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.clusters.disks.restart_files import RestartArchive
+from rashomon.harness.diagnosis.fault_kinds import faults_behind
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.secrets.redact import redact
+
+_DIRECTORY = "crashes"
+_MAX_STATES = 4
+
+
+def with_crash_evidence(
+    checks: Sequence[CheckResult], faults: Sequence[RecordedInjection], archive: RestartArchive, directory: Path
+) -> list[CheckResult]:
+    """Return the checks with evidence for their findings. Files are kept only for the first of each anomaly and cause."""
+    kinds: set[tuple[str, str]] = set()
+    saved: dict[tuple[int, str], KeptFiles | None] = {}
+
+    def keep(kill: int, replica: str) -> KeptFiles | None:
+        if (kill, replica) not in saved:
+            saved[kill, replica] = _save(archive, kill, replica, directory)
+        return saved[kill, replica]
+
+    def with_evidence(finding: Finding) -> Finding:
+        if not (finding.operations or finding.anomaly in (CRASHED, NO_PROGRESS)):
+            return finding
+        outages = _Outages(finding, faults)
+        kind = finding.anomaly, finding.explanation.cause_kind if finding.explanation else ""
+        restarts = [] if kind in kinds else outages.restarts(archive)
+        kept = [files for restart in restarts if (files := keep(*restart))]
+        if kept:
+            kinds.add(kind)
+        states = outages.describe_partial_files()
+        return replace(finding, crash=CrashEvidence(states, kept)) if states or kept else finding
+
+    return [
+        replace(check, findings=list(map(with_evidence, check.findings))) if check.verdict == "violation" else check
+        for check in checks
+    ]
+
+
+class _Outages:
+    """The faults around the end of a proof. The damage was done between its last two operations."""
+
+    def __init__(self, finding: Finding, faults: Sequence[RecordedInjection]) -> None:
+        self._crashed = finding.sentence.partition(" ")[0] if finding.anomaly == CRASHED else ""
+        calls = sorted(operation.get("call") or 0 for operation in finding.operations)
+        returns = [operation.get("return") or 0 for operation in finding.operations]
+        end = max([*calls, *returns], default=finding.prefix_end or math.inf)
+        self._since = calls[-2] if len(calls) > 1 else end
+        self._earlier = [fault for fault in faults if fault.begun_at <= end and self._replicas(fault)]
+        self._behind = faults_behind(self._earlier, self._since, end)
+
+    def _replicas(self, fault: RecordedInjection) -> list[str]:
+        return [replica for replica in fault.targets if self._crashed in ("", replica)]
+
+    def restarts(self, archive: RestartArchive) -> list[tuple[int, str]]:
+        """Return the first and the last kill between those operations, or else the last before, with their replicas."""
+        kills = [fault for fault in self._behind if any(archive.get(fault.number, name) for name in fault.targets)]
+        between = [fault for fault in kills if fault.began >= self._since]
+        chosen = [*between[:1], *between[1:][-1:]] or kills[-1:]
+        return [(fault.number, replica) for fault in chosen for replica in self._replicas(fault)]
+
+    def describe_partial_files(self) -> list[str]:
+        """Describe the nearest partly written files. An earlier one counts too, because a store may append behind it."""
+        losses = [fault for fault in self._earlier if any(map(fault.partial_files, self._replicas(fault)))]
+        before = [fault for fault in losses if fault.began < self._since]
+        sentences = [
+            f"{fault.fault} #{fault.number} left {replica}'s {file.describe(name)}. {file.describe_file_systems()}"
+            for fault in (*before[-1:], *losses[len(before) :][:1])
+            for replica in self._replicas(fault)
+            for name, file in fault.partial_files(replica).items()
+        ]
+        if len(sentences) > _MAX_STATES:
+            sentences[_MAX_STATES:] = ["The evidence of the faults lists more partly written files."]
+        return sentences
+
+
+def _save(archive: RestartArchive, kill: int, replica: str, directory: Path) -> KeptFiles | None:
+    if (files := archive.get(kill, replica)) is None:
+        return None
+    name = f"{_DIRECTORY}/{kill}-{replica}"
+    if not (problem := files.problem):
+        try:
+            (directory / _DIRECTORY).mkdir(0o700, exist_ok=True)
+            return KeptFiles(replica, kill, name, redact(files.command), files.save(directory / name))
+        except OSError as error:
+            shutil.rmtree(directory / name, ignore_errors=True)  # the results may need the space
+            problem = f"they could not be written ({error.strerror})"
+    return KeptFiles(replica, kill, remarks=[f"The files of {replica} after fault #{kill} were not kept: {problem}."])

@@ -1,0 +1,184 @@
+"""Explains the crash of a replica that could not start again after a fault had stopped it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import PurePosixPath
+
+from rashomon.faults.processes import STILL_STARTING
+from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
+from rashomon.harness.checkers.run.liveness import CRASHED
+from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START, PLACE_MARK
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.systems.death import quoted_error
+from rashomon.harness.systems.log_text import readable
+from rashomon.harness.text import counted, list_names
+
+_MAX_LISTED = 3
+_MIN_MESSAGE_WORDS = 2
+_SOURCE_FILE = re.compile(r"(\w+\.(?:rs|c|cc|cpp)):\d")
+_MAX_ERROR_WORDS = 20
+_VARIABLE_PARTS = re.compile(
+    r"""
+    (?<!\w)b?'[^']*' | "[^"\s]*" | \{.*          # quoted values and records
+    | ^(Caused\ by:|Exception\ in\ thread)       # the place of the error in a stack trace
+    | \[[^]\s"]*\]                               # threads and levels
+    | [\w.-]*[\d/][\w./-]*                       # numbers, IDs and paths
+    | \b(Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|AM|PM)\b
+    """,
+    re.VERBOSE,
+)
+
+
+def explain_failed_starts(
+    checks: Sequence[CheckResult], faults: Sequence[RecordedInjection], history: Iterable[Event] = ()
+) -> list[CheckResult]:
+    """Return the checks with a cause for each crash that kept a fault from restarting its replica."""
+    failed = [fault for fault in faults if fault.healing == "failed" and _only_stops(fault)]
+
+    def explained(finding: Finding) -> Finding:
+        for fault in failed if finding.anomaly == CRASHED else ():
+            replica = finding.sentence.partition(" ")[0]
+            is_later = (finding.prefix_end or 0) >= (fault.healing_at or 0)
+            has_same_error = _without_digits(fault.healing_detail) in _without_digits(finding.sentence)
+            has_same_cause = "" != _cause_kind(finding.sentence) == _cause_kind(fault.healing_detail)
+            if replica in fault.targets and is_later and (has_same_error or has_same_cause):
+                return replace(finding, explanation=_explain(replica, fault, finding.sentence, faults, history))
+        if finding.anomaly == CRASHED and (unfinished := _unfinished_restart(finding, faults, history)):
+            replica = finding.sentence.partition(" ")[0]
+            return replace(finding, explanation=_explain(replica, unfinished, finding.sentence, faults, history))
+        return finding
+
+    # Another fault, such as a full disk or a wrong clock, may have kept the replica from starting.
+    if not all(_only_stops(fault) or recorded_fault_traits(fault.fault).category == "link" for fault in faults):
+        return list(checks)
+    return [replace(check, findings=list(map(explained, check.findings))) for check in checks]
+
+
+def _unfinished_restart(
+    crash: Finding, faults: Sequence[RecordedInjection], history: Iterable[Event]
+) -> RecordedInjection | None:
+    """Return the last fault before a crash, if its replica was still starting and has refused every connection since."""
+    replica = crash.sentence.partition(" ")[0]
+    crashed_at = crash.prefix_end or 0
+    earlier = [fault for fault in faults if replica in fault.targets and fault.began < crashed_at]
+    is_down = bool(earlier) and earlier[-1].healing == "ineffective" and _only_stops(earlier[-1])
+    if not earlier or not (is_down or earlier[-1].healing_detail == STILL_STARTING):
+        return None
+    restarted_at = earlier[-1].ended or 0
+    errors = [
+        str(event.get("error") or "")
+        for event in history
+        if event.get("replica") == replica and event["type"] != "invoke" and isinstance(event["process"], int)
+        if restarted_at < event["time"] < crashed_at
+    ]
+    states = [row.get("state") for row in earlier[-1].healing_measurements if row.get("replica") == replica]
+    is_known = errors or (is_down and "down" in states)
+    return earlier[-1] if is_known and all(OperationError.parse(error).while_connecting for error in errors) else None
+
+
+def _without_digits(text: str) -> str:
+    """Remove times and the numbers of replicas. A fault records only the last attempt to start one of its replicas."""
+    return re.sub(r"\d", "", text).removesuffix(".")
+
+
+def _only_stops(fault: RecordedInjection) -> bool:
+    return recorded_fault_traits(fault.fault).kills_target or fault.is_plain_restart
+
+
+def _lost_files(replica: str, fault: RecordedInjection) -> list[tuple[str, int]]:
+    """Return the files in which a replica lost unsynced bytes, with their number. Logs of messages are left out."""
+    logs = fault.message_logs(replica)
+    rows = ((row.get("file"), row.get("lost_bytes")) for row in fault.measurements if row.get("replica") == replica)
+    return [
+        (name, count)
+        for name, count in rows
+        if isinstance(name, str) and type(count) is int and count and name not in logs
+    ]
+
+
+def _names(error: str, file: str) -> bool:
+    """Return whether an error names a file. A name that is an ordinary word, such as `log`, must look like a path there."""
+    name = PurePosixPath(file).name
+    escaped = re.escape(name)
+    if name.isalpha() or name.isdigit():
+        return bool(
+            re.search(rf"""(?:[/'"`]|\bfile ){escaped}(?![\w/-]|\.\w)|(?<![\w.-]){escaped}(?::| file\b)""", error)
+        )
+    return bool(re.search(rf"(?<![\w.-]){escaped}(?![\w/-]|\.\w)", error))
+
+
+def _survived_kills(replica: str, faults: Sequence[RecordedInjection]) -> list[RecordedInjection]:
+    """Return the kills after which a replica has started. Without one, any kill may be fatal, as with a stale lock file."""
+    kills = (fault for fault in faults if recorded_fault_traits(fault.fault).kills_target and replica in fault.targets)
+    return [
+        kill
+        for kill, later in pairwise(kills)
+        if kill.healing == "verified" and not (later.held and later.held.is_recovering)
+    ]
+
+
+def _has_survived_loss(replica: str, error: str, faults: Sequence[RecordedInjection]) -> bool:
+    """Return whether a replica has started after losing unsynced bytes of a file that its later error names."""
+    survived = _survived_kills(replica, faults)
+    return any(_names(error, name) for fault in survived for name, _ in _lost_files(replica, fault))
+
+
+def _explain(
+    replica: str, fault: RecordedInjection, error: str, faults: Sequence[RecordedInjection], history: Iterable[Event]
+) -> MessageExplanation:
+    facts = [fault.held.describe_as_last()] if fault.held else []
+    event = "a crash" if fault.held else f"{fault.fault} #{fault.number}"
+    cause = f"{replica} could not start again after {event}{' with a power loss' if fault.is_power_loss else ''}"
+    effect = ""
+    if any(_names(error, name) for name in fault.partial_files(replica)):
+        effect = "left a file partly written"
+    elif lost := _lost_files(replica, fault):
+        named = [(name, count) for name, count in lost if _names(error, name)]
+        amounts = [f"{count:,} bytes of {name}" for name, count in named or lost]
+        loss = f"{replica} lost {', '.join(amounts[:_MAX_LISTED])} that were not synced"
+        if more := len(amounts[_MAX_LISTED:]):
+            loss += f", and unsynced bytes of {counted(more, 'more file')}"
+        if named and not _has_survived_loss(replica, error, faults):
+            effect = "discarded its unsynced writes"
+        facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error
+    if effect and _survived_kills(replica, faults):
+        cause = f"{replica} could not start after a power loss had {effect}"
+    kind = _cause_kind(error)
+    failed = _exited_before_serving(kind, fault.healing_at or 0, history)
+    if kind and (others := [name for name in fault.targets if name in failed and name != replica]):
+        cause += f", and {list_names(others)} failed with the same error"
+    return MessageExplanation("", [], [], cause, facts, cause_kind=kind)
+
+
+def _exited_before_serving(kind: str, since: int, history: Iterable[Event]) -> set[str]:
+    """Return the replicas that exited with this kind of error after `since`, without having served a client."""
+    serving: set[str | None] = set()
+    failed: set[str] = set()
+    for event in history:
+        if event["time"] < since:
+            continue
+        if event.get("type") == "ok":
+            serving.add(event.get("replica"))
+        elif event.get("f") == "died" and _cause_kind(str(event["value"])) == kind:
+            failed.update(set(event.get("replicas", ())) - serving)
+    return failed
+
+
+def _cause_kind(sentence: str) -> str:
+    """Return the words and the place of the replica's error, which are the same on every replica and in every run."""
+    line, callers = quoted_error(sentence)
+    constant = _VARIABLE_PARTS.sub(" ", readable(line))
+    words = re.findall(r"\w+", constant)[:_MAX_ERROR_WORDS]
+    if not words:
+        return ""
+    # Outer callers can depend on the number of replicas, but an exception without a message says too little by itself.
+    has_message = len(re.findall(r"\w[\w.]*", constant)) >= _MIN_MESSAGE_WORDS
+    places = [*_SOURCE_FILE.findall(line), *callers[: 1 if has_message else 2]]
+    return PLACE_MARK.join([f"{FAILED_START}{' '.join(words)}", *places])

@@ -1,0 +1,118 @@
+"""Says when real replicas led, were paused or restarted, from their sampled statuses and the faults."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from rashomon.harness.diagnosis.explanation.traffic import Stop
+from rashomon.harness.diagnosis.fault_timeline import RoleInterval, cutting_off
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.faults import RecordedInjection
+
+_SAMPLING_NS = 600_000_000
+"""How long a new role can remain unnoticed."""
+
+
+class Takeover(NamedTuple):
+    replica: str
+    noticed_ns: int
+    """The time of the first status that showed the replica as the leader."""
+
+    @property
+    def earliest_ns(self) -> int:
+        return self.noticed_ns - _SAMPLING_NS
+
+
+class ReplicaStates:
+    def __init__(self, roles: Sequence[RoleInterval], faults: Sequence[RecordedInjection]) -> None:
+        self._roles = roles
+        self.has_roles = any(role.is_leader for role in roles)
+        self._faults = [fault for fault in faults if fault.applied_at is not None and not fault.had_no_effect]
+        self.stops = self._find_stops()
+
+    def may_lead(self, replica: str, time_ns: float) -> bool:
+        """Return False only if the statuses before and after a time show that a replica was not the leader."""
+        near = [
+            role
+            for role in self._roles
+            if role.replica == replica and role.began - _SAMPLING_NS <= time_ns <= role.ended
+        ]
+        return not (self.has_roles and near) or any(role.is_leader or not role.role for role in near)
+
+    def leading_since(self, replica: str, time_ns: float) -> int | None:
+        """Return when a replica had become the leader, or None if it was not the leader at this time."""
+        roles = (role for role in self._roles if role.replica == replica and role.began <= time_ns <= role.ended)
+        if not any(role.is_leader for role in roles):
+            return None
+        takeovers = (takeover for takeover in self.takeovers(0, round(time_ns)) if takeover.replica == replica)
+        return max((takeover.noticed_ns for takeover in takeovers if takeover.noticed_ns <= time_ns), default=0)
+
+    def takeovers(self, first_ns: int, last_ns: int) -> list[Takeover]:
+        """Return the replicas that became leaders after the first time, and by about the last. Resuming is no takeover."""
+        takeovers = []
+        leaders: set[str] = set()
+        for role in sorted(self._roles, key=lambda role: role.began):
+            if role.is_leader and role.replica not in leaders and first_ns < role.began <= last_ns + _SAMPLING_NS:
+                takeovers.append(Takeover(role.replica, role.began))
+            if role.is_leader:
+                leaders.add(role.replica)
+            elif role.role or role.state == "down":
+                leaders.discard(role.replica)
+        return takeovers
+
+    def restart(self, replica: str, first_ns: float, last_ns: float) -> Stop | None:
+        """Return the first time between two others at which a replica stopped, if it was back by the last time."""
+        stops = (stop for stop in self.stops if stop.node == replica and first_ns <= stop.time_ns <= last_ns)
+        return next((stop for stop in stops if stop.back_ns <= last_ns), None)
+
+    def fault_of(self, stop: Stop) -> RecordedInjection | None:
+        """Return the fault that stopped a replica, or None if the replica has exited by itself."""
+        return next(
+            (fault for fault in self._faults if fault.began == stop.time_ns and stop.node in fault.targets), None
+        )
+
+    def pause(self, replica: str, first_ns: float, last_ns: float) -> RecordedInjection | None:
+        """Return a fault that had paused a replica at some time between two others."""
+        for fault in self._faults:
+            is_pause = recorded_fault_traits(fault.fault).target_state == "paused" and replica in fault.targets
+            if is_pause and fault.begun_at <= last_ns and first_ns <= (fault.ended or first_ns):
+                return fault
+        return None
+
+    def is_isolated(self, replica: str, peers: Sequence[str], first_ns: float, last_ns: float) -> bool:
+        """Return whether one fault separated a replica from the majority for the whole time between two others."""
+        return bool(cutting_off(self._faults, replica, peers, first_ns, last_ns))
+
+    def disk_failure(self, replica: str, time_ns: float) -> RecordedInjection | None:
+        """Return a fault that made a replica's writes or syncs fail at a time. A slow disk does not count."""
+        for fault in self._faults:
+            traits = recorded_fault_traits(fault.fault)
+            is_failure = traits.intercepts_disk_calls and traits.category == "crash" and replica in fault.targets
+            if is_failure and fault.began <= time_ns <= (fault.healing_at or time_ns):
+                return fault
+        return None
+
+    def _find_stops(self) -> list[Stop]:
+        stops = [
+            Stop(replica, fault.began, _verb(fault), float("inf") if fault.healing_at is None else fault.healing_at)
+            for fault in self._faults
+            if recorded_fault_traits(fault.fault).target_state == "down"
+            for replica in fault.targets
+        ]
+        for role in self._roles:
+            known = (stop for stop in stops if stop.node == role.replica)
+            if role.state == "down" and not any(
+                stop.time_ns - _SAMPLING_NS <= role.ended and role.began <= stop.back_ns + _SAMPLING_NS
+                for stop in known
+            ):
+                stops.append(Stop(role.replica, role.began, "was down", role.began))
+        return sorted(stops, key=lambda stop: stop.time_ns)
+
+
+def _verb(fault: RecordedInjection) -> str:
+    if recorded_fault_traits(fault.fault).damages_files:
+        return "had its files damaged"
+    if recorded_fault_traits(fault.fault).loses_data:
+        return "lost its data"
+    return "lost power" if fault.lost_unsynced_data else "was killed"

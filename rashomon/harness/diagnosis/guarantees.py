@@ -1,0 +1,354 @@
+"""Derives from a checked run which guarantees held under which faults. It only interprets the results of the checkers.
+
+A guarantee has held under a kind of fault if one such fault meets all rules of `rashomon.harness.diagnosis.held_rules`.
+`exposure.py` evaluates the rules about a fault, and this module those about the whole run.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import Literal, NamedTuple
+
+from rashomon.harness.campaign.checks import check_options, checker_names
+from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
+from rashomon.harness.checkers.checker import run_checker
+from rashomon.harness.checkers.guarantees import (
+    ASSERTIONS_HOLD,
+    DELETES_KEPT,
+    DELIVERED_ONCE,
+    INVARIANTS_HOLD,
+    LIMITS_MET,
+    ORDER_KEPT,
+    READS_CURRENT,
+    REPLICAS_RECOVER,
+    RESULTS_CORRECT,
+    TRANSACTIONS_ISOLATED,
+    WRITES_KEPT,
+)
+from rashomon.harness.checkers.models.queue.at_least_once import AtLeastOnce
+from rashomon.harness.checkers.models.traits import traits_of
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.assertions import Assertions
+from rashomon.harness.checkers.run.client_errors import HABITS, ClientErrors
+from rashomon.harness.checkers.run.client_observations import (
+    CONTACTED_REPLICAS,
+    FOUND_APART,
+    REPEATED_READS,
+    SHARED_STATE,
+)
+from rashomon.harness.checkers.run.conditions import (
+    CAUGHT_UP,
+    DATA_SEEN_AGAIN,
+    WORKS_AGAIN,
+    causes_first,
+    recorded_conditions,
+)
+from rashomon.harness.checkers.run.fault_evidence import PARTLY_TESTED, UNTRACKED_FILES
+from rashomon.harness.checkers.run.final_reads import STOPPED_WAITING
+from rashomon.harness.checkers.run.invariants import ReportedViolations
+from rashomon.harness.checkers.run.liveness import Liveness
+from rashomon.harness.checkers.run.missing_updates import find_missing_updates
+from rashomon.harness.checkers.run.operation_evidence import has_declarations
+from rashomon.harness.checkers.run.replica_gap import ReplicaGap
+from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.staleness import Staleness
+from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis import held_rules as rules
+from rashomon.harness.diagnosis.activity import ActivityReader
+from rashomon.harness.diagnosis.cell_evidence import describe_evidence
+from rashomon.harness.diagnosis.damage import find_damage, violated_guarantees
+from rashomon.harness.diagnosis.exposure import Exposure
+from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, faults_behind, kind_of_injection, kinds_of_injections
+from rashomon.harness.diagnosis.held_rules import RULES, HeldRule
+from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.functions import DELETE
+from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.system import EVENTUAL
+from rashomon.harness.text import join_names, shorten
+from rashomon.harness.workloads import WORKLOADS
+
+_GUARANTEE_BY_CHECKER = {
+    ReportedViolations.name: INVARIANTS_HOLD,
+    Assertions.name: ASSERTIONS_HOLD,
+    REQUIREMENTS: LIMITS_MET,
+}
+_OF_DELIVERY = (DELIVERED_ONCE, ORDER_KEPT)
+_SEEN_BY_FINAL_READS = (WRITES_KEPT, DELETES_KEPT)
+_SEEN_IN_ORDER = (RESULTS_CORRECT, TRANSACTIONS_ISOLATED, READS_CURRENT)
+"""The guarantees whose violations can hide behind any other anomaly of the same key."""
+_RULE_BY_HABIT = {
+    CONTACTED_REPLICAS: rules.OWN_REPLICA,
+    REPEATED_READS: rules.PLAIN_READS,
+    FOUND_APART: rules.PLAIN_READS,
+    SHARED_STATE: rules.NO_CLIENT_STATE,
+}
+_MAX_DETAIL_LENGTH = 300
+
+
+def has_guarantees(spec: RunSpec) -> bool:
+    """Return whether a run has a workload with a model, and final reads. Only then can it earn `held`."""
+    is_planned = spec.scenario is None and not spec.interactive and not spec.probes_client
+    return is_planned and spec.verifies_recovery and bool(WORKLOADS[spec.workload.name].model)
+
+
+class _Attempt(NamedTuple):
+    """A fault, and the rules of one cell that it does not meet, in their order and with their facts."""
+
+    fault: RecordedInjection | None
+    unmet: dict[HeldRule, str]
+
+    @property
+    def progress(self) -> int:
+        return RULES.index(next(iter(self.unmet))) if self.unmet else len(RULES)
+
+    @property
+    def obstacle(self) -> str:
+        """The name of the first unmet rule that even the repeat of a finding has to meet, or an empty string."""
+        return next((rule.name for rule in self.unmet if rule.scope == "run"), "")
+
+
+class GuaranteeEvidence:
+    """The facts of a history that decide what its run has tested."""
+
+    def __init__(
+        self, spec: RunSpec, history: Sequence[Event], injections: Sequence[RecordedInjection], missed_stale_reads: bool
+    ) -> None:
+        """`missed_stale_reads` is the result of `has_missed_chance`."""
+        self._spec = spec
+        self._history = history
+        self._injections = injections
+        self._workload = WORKLOADS[spec.workload.name]
+        self._model = check_options(spec).model
+        self._system = make_system(spec.system.name, spec.system.options, spec.machine)
+        self._promises_current_reads = looks_for_stale_reads(spec)
+        self._activity = ActivityReader(self._workload, may_be_stale=not self._promises_current_reads).read(history)
+        self._exposure = Exposure(spec, self._system, self._activity, injections, missed_stale_reads)
+        self._conditions = recorded_conditions(self._activity.harness_events)
+        self._has_stopped_waiting = any(event.get("f") == STOPPED_WAITING for event in self._activity.harness_events)
+
+    def summarize(self, checks: Sequence[CheckResult], is_sound: bool) -> RunGuarantees:
+        """Return what the run has shown. `is_sound` is false if it was interrupted, or its client failed its check."""
+        doubts = self._doubts_about_client(checks)
+        summary = RunGuarantees(
+            names=list(self._names()),
+            damage=find_damage(
+                self._spec, checks, self._injections, self._has_stopped_waiting, self._history, self._exposure
+            ),
+            doubts=[rule.name for rule in doubts],
+            leaders=self._exposure.leaders,
+            hits=self._exposure.hits(),
+        )
+        for kind, attempts in self._faults_by_kind.items():
+            if effective := [fault for fault, _ in attempts if fault and fault.had_effect]:
+                summary.met[kind] = self._exposure.circumstances(effective)
+        unmet_by_run = dict.fromkeys(doubts, "") | self._unmet_by_run(checks, is_sound)
+        violated = violated_guarantees(self._spec, checks)
+        silent = _statistic(checks, Liveness.name, "silent_replicas")
+        for name in summary.names:
+            is_measured = name == READS_CURRENT and not self._promises_current_reads and name not in violated
+            known = self._measured_staleness() if is_measured else {}
+            if name in _OF_DELIVERY:
+                is_measured = True
+                known = self._measured_delivery(name)
+            unmet = dict(unmet_by_run)
+            if not (is_measured or self._has_held(name, violated)):
+                unmet[rules.NOT_HIDDEN] = ""
+            if name == REPLICAS_RECOVER and silent:
+                unmet[rules.NOT_HIDDEN] = f"{join_names(silent)} never served again"
+                known = self._tests_of_silence(silent)
+            for kind in self._faults_by_kind:
+                self._add_cell(summary, name, kind, unmet, "measured" if is_measured else "held", known.get(kind))
+        return summary
+
+    def _add_cell(
+        self,
+        summary: RunGuarantees,
+        guarantee: str,
+        kind: str,
+        unmet_by_run: Mapping[HeldRule, str],
+        success: Literal["held", "measured"],
+        observed: GuaranteeTest | None,
+    ) -> None:
+        """Add what the run says about one cell. `observed` is a result that stands even if a rule is not met."""
+        applicable = [rule for rule in RULES if rule.applies_to(guarantee, kind)]
+        attempts = []
+        for fault, unmet_by_fault in self._faults_by_kind[kind]:
+            unmet = {**unmet_by_run, **unmet_by_fault}
+            attempts.append(_Attempt(fault, {rule: unmet[rule] for rule in applicable if rule in unmet}))
+        obstacles = [attempt.obstacle for attempt in attempts]
+        if all(obstacles):
+            summary.obstacles.setdefault(guarantee, {})[kind] = obstacles[-1]
+        else:
+            summary.passed.setdefault(guarantee, []).append(kind)
+        unmet = max(attempts, key=lambda attempt: attempt.progress).unmet
+        if observed is not None:
+            summary.tests.append(observed)
+        elif not unmet:
+            met = self._exposure.circumstances(attempt.fault for attempt in attempts if not attempt.unmet)
+            detail = describe_evidence(guarantee, kind, met)
+            summary.tests.append(
+                GuaranteeTest(guarantee=guarantee, faults=kind, outcome=success, detail=detail, met=met)
+            )
+        elif (rule := next(iter(unmet))).state == "unknown":
+            summary.tests.append(GuaranteeTest(guarantee=guarantee, faults=kind, reason=rule.name, detail=unmet[rule]))
+        else:
+            summary.missed.append(MissedTest(guarantee=guarantee, faults=kind, reason=rule.name))
+
+    @cached_property
+    def _faults_by_kind(self) -> dict[str, list[_Attempt]]:
+        """The faults of each kind, with all rules that they do not meet. The fault None is the time before the first."""
+        attempts_by_kind: dict[str, list[_Attempt]] = {kind: [] for kind in kinds_of_injections(self._injections)}
+        for fault in self._injections:
+            attempts_by_kind[kind_of_injection(fault)].append(_Attempt(fault, self._exposure.unmet_rules(fault)))
+        return {NO_FAULT: [_Attempt(None, self._exposure.unmet_rules(None))], **attempts_by_kind}
+
+    def _names(self) -> Iterator[str]:
+        checkers = checker_names(self._spec)
+        traits = traits_of(self._model) if self._model is not None else None
+        is_durable = self._spec.checks.options.get("isolation", {}).get("durability", True)
+        has_rule = traits is not None and bool(traits.missing_updates_rule or traits.lost_operations_rule)
+        if is_durable and (has_rule or self._workload.is_eventual):
+            yield WRITES_KEPT
+            if DELETE in self._workload.Options.model_fields:
+                yield DELETES_KEPT
+        if not {*checkers}.isdisjoint({Staleness.name, *self._workload.checkers_for(self._spec.workload.options)[:1]}):
+            yield TRANSACTIONS_ISOLATED if self._workload.has_transactions() else RESULTS_CORRECT
+        yield from (name for checker, name in _GUARANTEE_BY_CHECKER.items() if checker in checkers)
+        yield REPLICAS_RECOVER
+        if self._promises_current_reads or Staleness.name in checkers:
+            yield READS_CURRENT
+        if AtLeastOnce.name in checkers:
+            yield from _OF_DELIVERY
+
+    # ---- whether the run could have seen a violation
+
+    def _doubts_about_client(self, checks: Sequence[CheckResult]) -> list[HeldRule]:
+        habits = _statistic(checks, ClientErrors.name, HABITS)
+        client = self._system.client_interface
+        if client is not None and client.chooses_server:
+            habits.append(CONTACTED_REPLICAS)
+        return list(dict.fromkeys(_RULE_BY_HABIT[habit] for habit in habits))
+
+    def _unmet_by_run(self, checks: Sequence[CheckResult], is_sound: bool) -> dict[HeldRule, str]:
+        unmet = {}
+        if not self._promises_current_reads and self._system.stale_seconds(self._spec.system.options) == math.inf:
+            unmet[rules.COMPARED_REPLICAS] = ""
+        if self._model is not None and not has_declarations(self._model):
+            unmet[rules.DECLARED_MODEL] = ""
+        if self._system.consistency == EVENTUAL and any(gap.served for gap in self._gaps or ()):
+            unmet[rules.NO_DOUBTFUL_RETURN] = ""
+        if any(check.checker == AtLeastOnce.name and check.statistics.get("unaccounted") for check in checks):
+            unmet[rules.ALL_DELIVERED] = ""
+        undecided = sorted((check for check in checks if not _is_decided(check)), key=causes_first)
+        if not is_sound:
+            unmet[rules.DECIDED] = "the run was interrupted, or the client failed its check"
+        elif self._has_stopped_waiting:
+            unmet[rules.DECIDED] = "the run did not wait for missing data"
+        elif undecided:
+            check = undecided[0]
+            doubt = check.sentence if check.verdict == "unknown" else "some keys were not checked"
+            unmet[rules.DECIDED] = shorten(first_line(doubt), _MAX_DETAIL_LENGTH)
+        return unmet
+
+    # ---- whether it saw none
+
+    def _has_held(self, guarantee: str, violated: set[str]) -> bool:
+        if not violated:
+            return True  # the run is valid, so it meets all conditions
+        if guarantee in violated or not (self._is_met(WORKS_AGAIN) or guarantee in _SEEN_BY_FINAL_READS):
+            return False
+        if guarantee in _SEEN_IN_ORDER:
+            return violated.isdisjoint((*_SEEN_BY_FINAL_READS, *_SEEN_IN_ORDER))
+        if guarantee == REPLICAS_RECOVER:
+            return self._has_no_gap(lambda gap: gap.holder is not None and not gap.is_resurrection)
+        if guarantee not in _SEEN_BY_FINAL_READS:
+            return True
+        has_wrong_data = RESULTS_CORRECT in violated or TRANSACTIONS_ISOLATED in violated
+        if has_wrong_data or not self._is_met(DATA_SEEN_AGAIN):
+            return False
+        if guarantee == DELETES_KEPT:  # a store that has lost the write too looks as if it had kept the delete
+            return WRITES_KEPT not in violated and self._has_no_gap(lambda gap: gap.write.f == DELETE)
+        return self._has_no_gap(self._is_lost_write)
+
+    def _is_lost_write(self, gap: ReplicaGap) -> bool:
+        is_allowed = gap.may_be_conflict and not self._promises_current_reads
+        return gap.holder is None and gap.write.f != DELETE and not is_allowed
+
+    def _is_met(self, condition: str) -> bool:
+        return bool(self._conditions.get(condition, {}).get("is_met"))
+
+    def _has_no_gap(self, counts: Callable[[ReplicaGap], bool]) -> bool:
+        """Return whether the last reads of the replicas lack no change that counts. A finding can stand in for a gap."""
+        has_doubt = not self._is_met(CAUGHT_UP) and "anomaly" not in self._conditions.get(CAUGHT_UP, {})
+        if has_doubt or self._gaps is None:
+            return False
+        return not any(map(counts, self._gaps))
+
+    @cached_property
+    def _gaps(self) -> list[ReplicaGap] | None:
+        with suppress(BadHistory, TypeError, ValueError):  # the checkers report results of the wrong type
+            return [] if self._model is None else find_missing_updates(self._history, self._model)
+        return None
+
+    # ---- outcomes that are no violations
+
+    def _tests_of_silence(self, silent: Sequence[str]) -> dict[str, GuaranteeTest]:
+        suspects = kinds_of_injections(fault for replica in silent for fault in self._faults_at_silence(replica))
+        return {
+            kind: GuaranteeTest(guarantee=REPLICAS_RECOVER, faults=kind, outcome="silent", replicas=list(silent))
+            for kind in suspects or [NO_FAULT]
+        }
+
+    def _faults_at_silence(self, replica: str) -> list[RecordedInjection]:
+        """Return the first fault after which a replica served nothing, preferably one that hit it."""
+        last_ns = self._activity.last_success_by_replica.get(replica, 0)
+        possible = faults_behind(self._injections, 0, math.inf)
+        later = [fault for fault in possible if (fault.ended or math.inf) >= last_ns] or possible[-1:]
+        return ([fault for fault in later if replica in fault.replicas] or later)[:1]
+
+    def _measured_staleness(self) -> dict[str, GuaranteeTest]:
+        """Return the staleness of the worst read under each kind of fault that had a stale read."""
+        stale_ms_by_kind: dict[str, float] = {}
+        checker = Staleness()
+        run_checker(checker, self._history, check_options(self._spec))
+        for overwritten_ns, read_ns in checker.stale_periods:
+            for kind in kinds_of_injections(faults_behind(self._injections, overwritten_ns, read_ns)) or [NO_FAULT]:
+                stale_ms_by_kind[kind] = max(stale_ms_by_kind.get(kind, 0.0), (read_ns - overwritten_ns) / 1e6)
+        return {
+            kind: GuaranteeTest(guarantee=READS_CURRENT, faults=kind, outcome="measured", stale_ms=round(stale_ms, 3))
+            for kind, stale_ms in stale_ms_by_kind.items()
+        }
+
+    def _measured_delivery(self, guarantee: str) -> dict[str, GuaranteeTest]:
+        """Return the number of duplicated or reordered elements under each kind of fault that had any."""
+        checker = AtLeastOnce()
+        run_checker(checker, self._history, check_options(self._spec))
+        count_by_kind = Counter[str]()
+        for irregularity in checker.irregularities:
+            if irregularity.guarantee == guarantee:
+                faults = faults_behind(self._injections, irregularity.first_ns, irregularity.last_ns)
+                count_by_kind.update(kinds_of_injections(faults) or [NO_FAULT])
+        return {
+            kind: GuaranteeTest(guarantee=guarantee, faults=kind, outcome="measured", elements=count)
+            for kind, count in count_by_kind.items()
+        }
+
+
+def _statistic(checks: Sequence[CheckResult], checker: str, name: str) -> list[str]:
+    return [item for check in checks if check.checker == checker for item in check.statistics.get(name, ())]
+
+
+def _is_decided(check: CheckResult) -> bool:
+    if check.statistics.keys() & {
+        UNTRACKED_FILES,
+        PARTLY_TESTED,
+    }:  # the cells of the faults concerned have their own rules
+        return True
+    return check.verdict != "unknown" and not check.statistics.get("undecided_keys")

@@ -1,0 +1,137 @@
+"""The files that a run keeps for a finding, and what the finding says about them."""
+
+from __future__ import annotations
+
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.clusters.disks import restart_files
+from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.systems.place import Programs
+from rashomon.secrets.redact import reread_environment
+
+SECOND = 10**9
+CRASH = Finding("liveness", "replica crashed", "n1 crashed.", prefix_end=100 * SECOND)
+
+
+class KilledReplica:
+    """Kill number N is at 10 N seconds."""
+
+    def __init__(self, directory):
+        self.run = directory
+        self.folder = directory / "n1"
+        self.folder.mkdir()
+        self.programs = Programs({"run": ["sh", "-c", 'echo "$ME"; cat log']}, {"ME": "n1 $x'"}, self.folder)
+        self.archive = restart_files.RestartArchive()
+        self.faults = []
+
+    def kill(self, content, **partial):
+        (self.folder / "log").write_bytes(content)
+        number = len(self.faults) + 1
+        time = 10 * number * SECOND
+        rows = [{"replica": "n1", "file": "log", **partial}]
+        self.faults.append(RecordedInjection(number, "kill", time, healed_at=time, targets=["n1"], measurements=rows))
+        self.archive.add(number, "n1", self.programs)
+
+    def evidence(self, finding=CRASH):
+        check = CheckResult(finding.checker, "violation", "", [finding])
+        return with_crash_evidence([check], self.faults, self.archive, self.run)[0].findings[0].crash
+
+
+@pytest.fixture
+def replica(tmp_path):
+    return KilledReplica(tmp_path)
+
+
+def loss(*seconds):
+    return Finding("linearizable", "lost write", "gone", operations=[{"call": time * SECOND} for time in seconds])
+
+
+def test_a_failed_start_keeps_the_files_of_its_restart_and_a_working_command(replica):
+    (replica.folder / "empty").mkdir()
+    (replica.folder / "link").symlink_to("log")
+    content = b"a" + bytes(2**21) + b"b" + bytes(2**21)
+    replica.kill(b"first")
+    replica.kill(content)
+    (replica.folder / "log").write_text("repaired")
+    (kept,) = replica.evidence().kept
+    directory = replica.run / kept.path
+    assert subprocess.check_output(["sh", "-c", kept.command], cwd=directory) == b"n1 $x'\n" + content
+    assert sorted(path.name for path in directory.iterdir()) == ["empty", "log"]
+    assert directory.parent.stat().st_mode & 0o077 == 0
+    assert kept.remarks == snapshot(["Symbolic links are left out: link."])
+
+
+def test_a_loss_keeps_the_first_and_the_last_restart_between_its_write_and_its_read(replica):
+    replica.kill(b"a", left="torn", start=4096, end=5000)
+    for _ in range(3):
+        replica.kill(b"a")
+    replica.kill(b"a", left="zeros", start=1, end=2)
+    evidence = replica.evidence(loss(15, 45))
+    assert [files.path for files in evidence.kept] == ["crashes/2-n1", "crashes/4-n1"]
+    assert evidence.states == snapshot(
+        ["kill #1 left n1's log cut off in an append, after 4,096 of 5,000 bytes. This state was seen on ext4 and XFS."]
+    )
+
+
+def test_a_torn_file_that_has_replaced_another_is_not_blamed_on_ext4(replica):
+    replica.kill(b"a", left="torn", start=4096, end=5000, is_replacement=True)
+    (state,) = replica.evidence().states
+    assert "ext4 prevents it" in state
+    assert "was seen on" not in state
+
+
+@pytest.mark.parametrize("finding", [loss(1, 2), replace(CRASH, sentence="n2 crashed.")])
+def test_a_finding_that_follows_no_kill_keeps_nothing(replica, finding):
+    replica.kill(b"a", left="zeros", start=1, end=2)
+    assert replica.evidence(finding) is None
+    assert not (replica.run / "crashes").exists()
+
+
+@pytest.mark.parametrize("limit", ["MAX_BYTES", "MAX_TOTAL_BYTES"])
+def test_files_beyond_a_limit_are_reported_as_missing(replica, monkeypatch, limit):
+    monkeypatch.setattr(restart_files, limit, 2**20)
+    replica.kill(b"a" * 2**20)
+    replica.kill(b"a")
+    first, last = replica.evidence(loss(5, 25)).kept
+    assert (first.path, last.path) == ("", "crashes/2-n1")
+    assert "1 MiB" in first.remarks[0]
+
+
+def test_the_mount_points_in_a_private_tmp_are_not_kept(replica):
+    (temporary := replica.run / "n1.tmp").mkdir()
+    (temporary / "a file of the user").touch()
+    (temporary / "data").write_text("a")
+    replica.programs = replace(replica.programs, temporary=temporary)
+    replica.kill(b"a")
+    (kept,) = replica.evidence().kept
+    assert [path.name for path in (replica.run / kept.path / "_outside/tmp").iterdir()] == ["data"]
+
+
+def test_secrets_are_overwritten_without_moving_other_bytes(replica, monkeypatch):
+    monkeypatch.setenv("STORE_TOKEN", "hunter2hunter")
+    reread_environment()
+    variables = {"password": "abc", "HERE": str(Path.home() / "a b")}
+    replica.programs = Programs({"run": ["serve hunter2hunter"]}, variables, replica.folder)
+    replica.kill(b"\xffhunter2hunter\xfe")
+    (kept,) = replica.evidence().kept
+    assert (replica.run / kept.path / "log").read_bytes() == b"\xff*************\xfe"
+    assert kept.command == "export password='***' HERE=~/'a b'\nserve ***"
+    assert kept.remarks == snapshot(["Secrets in log are overwritten with `*`, which can break a checksum."])
+
+
+def test_the_files_of_a_start_line_are_relative_to_its_project_and_its_variables_stay_private(replica):
+    replica.programs = replace(replica.programs, project=Path("/private/project"))
+    (replica.folder / "private/project").mkdir(parents=True)
+    (replica.folder / "private/project/data").touch()
+    replica.kill(b"a")
+    (kept,) = replica.evidence().kept
+    directory = replica.run / kept.path
+    assert {str(path.relative_to(directory)) for path in directory.rglob("*")} == {"data", "_outside", "_outside/log"}
+    assert "export" not in kept.command

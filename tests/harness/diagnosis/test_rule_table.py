@@ -1,0 +1,69 @@
+"""The table of the rules for `held`: which cells each rule concerns, and what follows if it is not met."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from rashomon.harness.checkers.guarantees import GUARANTEES
+from rashomon.harness.diagnosis.fault_kinds import FAULT_KINDS
+from rashomon.harness.diagnosis.held_rules import RULES
+from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES
+
+EVERY_CELL = {"effective fault", "earlier write", "no client state", "declared model", "decided", "not hidden"}
+BY_GUARANTEE = {
+    WRITES: {"compared replicas", "lasting write", "no doubtful return", "all delivered"},
+    DELETES: {"compared replicas", "lasting delete"},
+    RECOVERY: {"no later restart", "healed", "own replica", "plain reads"},
+    READS: {"later read", "plain reads"},
+}
+BY_KIND = {"power loss": {"tracked files", "reached data"}} | {
+    kind: {"leader hit"} for kind in ("network", "pause", "crash", "restart")
+}
+STOPS = ("crash", "power loss")
+BY_CELL = {
+    WRITES: {kind: {"all replicas down", "lasting overwrite"} for kind in STOPS} | {"disk": {"restart from disk"}},
+    DELETES: {kind: {"all replicas down"} for kind in STOPS} | {"disk": {"restart from disk"}},
+    RECOVERY: {kind: {"missed writes"} for kind in ("network", "pause", *STOPS)},
+    READS: {kind: {"write during fault", "cut-off read"} for kind in ("network", "pause")},
+}
+
+
+def names(**fields):
+    """Return the names under which runs store the rules that have these values."""
+    return {rule.name for rule in RULES if all(getattr(rule, field) == value for field, value in fields.items())}
+
+
+@pytest.mark.parametrize("guarantee", GUARANTEES)
+def test_the_rules_of_each_cell(guarantee):
+    for kind in FAULT_KINDS:
+        expected = EVERY_CELL.union(
+            BY_GUARANTEE.get(guarantee, ()), BY_KIND.get(kind, ()), BY_CELL.get(guarantee, {}).get(kind, ())
+        )
+        assert {rule.name for rule in RULES if rule.applies_to(guarantee, kind)} == expected, kind
+
+
+def test_a_cell_is_unknown_if_it_was_tested_but_the_result_is_in_doubt():
+    assert names(state="unknown") == {
+        *("tracked files", "reached data", "no later restart", "healed", "no doubtful return", "all delivered"),
+        *("own replica", "plain reads", "no client state", "declared model", "decided", "not hidden"),
+    }
+
+
+def test_the_repeat_of_a_finding_is_excused_only_from_the_rules_about_its_faults():
+    assert names(scope="schedule") == {
+        *("all replicas down", "lasting overwrite", "restart from disk"),
+        *("missed writes", "write during fault", "no later restart", "leader hit"),
+    }
+
+
+def test_only_the_habits_of_the_client_affect_other_runs():
+    assert names(scope="system") == {"own replica", "plain reads", "no client state"}
+
+
+def test_the_texts_of_each_rule_form_sentences():
+    words = r"[A-Z][a-z]* [^A-Z].*[^.]"
+    for rule in RULES:
+        assert re.fullmatch(rf"{words}\.", rule.requirement)
+        assert all(re.fullmatch(words, text) for text in (rule.problem, rule.advice))  # `explain` adds the periods
