@@ -11,6 +11,7 @@ from rashomon.harness.checkers.result import CheckResult, MessageExplanation
 from rashomon.harness.checkers.rule_checker import check_run_by_rules
 from rashomon.harness.diagnosis.explanation.findings import explain_findings
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS
+from rashomon.harness.report.narration.details import narrate_proof
 
 SECOND = 10**9
 
@@ -69,7 +70,9 @@ class ScriptedTraffic:
         self.send("seq-kv", node, {"type": f"{kind}_ok", "in_reply_to": msg_id, **(field if kind == "read" else {})})
 
     def check(self, model: type[RuleModel] = EventualSet) -> CheckResult:
-        return explain_findings([check_run_by_rules(self.history, model(), Limits())], self.history, self.steps)[0]
+        return explain_findings(
+            [check_run_by_rules(self.history, model(), Limits())], self.history, self.steps, narrate_proof
+        )[0]
 
     def explain(self, model: type[RuleModel] = EventualSet) -> MessageExplanation:
         explanation = self.check(model).findings[0].explanation

@@ -12,7 +12,7 @@ from rashomon.harness.checkers.run.conditions import CAUGHT_UP
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.text import as_integer, plain_text
+from rashomon.harness.history.values import as_integer, plain_text
 
 _MAX_STATUS_AGE_NS = 2_500_000_000
 """A sampled replica status is assumed to hold until the next sample, but for at most this many nanoseconds."""

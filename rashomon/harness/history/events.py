@@ -47,13 +47,15 @@ import os
 import threading
 import time
 from array import array
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 from typing import Any, overload
 
 import msgspec
+
+from rashomon.harness.history.values import as_number
 
 Event = dict[str, Any]
 
@@ -305,3 +307,8 @@ def _parse_by_either(line: bytes) -> Any:
 
 def _parse_by_json(line: bytes) -> Any:
     return json.loads(line.decode(errors="replace"))
+
+
+def last_time(events: Iterable[Event]) -> int:
+    """Return the latest time in a history, in nanoseconds, or 0 if the history is empty."""
+    return int(max((time for event in events if (time := as_number(event.get("time"))) is not None), default=0))

@@ -12,7 +12,7 @@ import math
 import re
 from collections.abc import Hashable
 from operator import index
-from typing import Any
+from typing import Any, TypeGuard
 
 from rashomon.harness.text import shorten
 
@@ -193,3 +193,28 @@ def _show_end(value: Any) -> str:
     if not isinstance(value, list) or len(value) <= _MAX_ELEMENTS + 1:
         return show(value)
     return f"[..., {show(value[-_MAX_ELEMENTS:])[1:]}"
+
+
+def as_number(value: Any) -> float | None:
+    """Return the value if it is a finite number, and None otherwise."""
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        return None
+    try:
+        return value if math.isfinite(value) else None
+    except OverflowError:
+        return None
+
+
+def as_integer(value: Any) -> int | None:
+    """Return the value truncated to an integer if it is a finite number, and None otherwise."""
+    number = as_number(value)
+    return None if number is None else int(number)
+
+
+def is_transaction(value: object) -> TypeGuard[list[list[Any]]]:
+    """Return whether a value is a list of steps such as `["r", "x", null]`."""
+    return (
+        isinstance(value, list)
+        and bool(value)
+        and all(isinstance(step, list) and len(step) == 3 and isinstance(step[0], str) for step in value)
+    )

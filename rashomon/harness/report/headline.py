@@ -26,11 +26,12 @@ from rashomon.harness.diagnosis.explanation.path_cause import ALLOW_LAG
 from rashomon.harness.diagnosis.fault_timeline import RoleInterval, has_no_majority, read_roles, replica_order
 from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.events import last_time
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE, OVERWRITES
 from rashomon.harness.report.narration.point import CheckedPoint
-from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
+from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.pictures.finding import FindingView, read_findings
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, as_sentences

@@ -18,7 +18,7 @@ from rashomon.harness.history.formats.jepsen import RETURNING
 from rashomon.harness.history.operations import TRANSACTION, TXN
 from rashomon.harness.history.values import show_steps
 from rashomon.harness.report.long_lists import abbreviate_result
-from rashomon.harness.report.text import as_integer, as_list, as_number, plain_text, value_text
+from rashomon.harness.report.text import as_integer, as_list, plain_text, value_text
 
 OUTCOMES = ("ok", "fail", "info")
 OUTCOME_NAMES = {"ok": "ok", "fail": "fail", "info": "unknown outcome"}
@@ -210,8 +210,3 @@ def _value(value: Any) -> str | None:
 
 def _optional(value: Any, limit: int) -> str | None:
     return None if value is None else plain_text(value, limit)
-
-
-def last_time(events: Iterable[Event]) -> int:
-    """Return the latest time in a history, in nanoseconds, or 0 if the history is empty."""
-    return int(max((time for event in events if (time := as_number(event.get("time"))) is not None), default=0))

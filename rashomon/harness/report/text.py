@@ -2,31 +2,16 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
+from rashomon.harness.history.values import as_integer as as_integer
+from rashomon.harness.history.values import as_number as as_number
 from rashomon.harness.history.values import plain_text as plain_text
 from rashomon.harness.history.values import shorten_with_length as shorten_with_length
 from rashomon.harness.history.values import value_text as value_text
 from rashomon.harness.sources import short_name
-
-
-def as_number(value: Any) -> float | None:
-    """Return the value if it is a finite number, and None otherwise."""
-    if isinstance(value, bool) or not isinstance(value, int | float):
-        return None
-    try:
-        return value if math.isfinite(value) else None
-    except OverflowError:
-        return None
-
-
-def as_integer(value: Any) -> int | None:
-    """Return the value truncated to an integer if it is a finite number, and None otherwise."""
-    number = as_number(value)
-    return None if number is None else int(number)
 
 
 def as_dictionary(value: Any) -> dict[str, Any]:

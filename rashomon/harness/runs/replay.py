@@ -39,8 +39,8 @@ from rashomon.harness.history.events import (
     read_history,
 )
 from rashomon.harness.history.faults import fault_step_times
+from rashomon.harness.history.values import plain_text
 from rashomon.harness.report.run_directory import read_results
-from rashomon.harness.report.text import plain_text
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
 from rashomon.harness.runs.known_commands import (
     is_known_description,

@@ -47,6 +47,7 @@ from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.files import locked
 from rashomon.harness.history.events import HistoryWriter, SavedHistory
 from rashomon.harness.history.validate import validate
+from rashomon.harness.report.narration.details import narrate_proof
 from rashomon.harness.report.trace_file import stream_steps
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory, save_system
@@ -290,7 +291,9 @@ class _Run:
             if self.spec.absent_without_faults:
                 record.checks = name_confirmed_step(self.spec, record.checks, record.saved_history())
             if self.spec.cluster_kind.runs_programs:
-                record.checks = explain_findings(record.checks, record.saved_history(), stream_steps(self.directory))
+                record.checks = explain_findings(
+                    record.checks, record.saved_history(), stream_steps(self.directory), narrate_proof
+                )
             elif record.recording or record.why_not_recorded:
                 record.checks = explain_with_recording(record.checks, record.saved_history(), self._recorded_cluster())
             elif not self.spec.cluster_kind.is_simulated:

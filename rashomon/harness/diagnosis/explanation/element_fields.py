@@ -15,8 +15,8 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, Traffic
+from rashomon.harness.history.message_bodies import ENVELOPE_FIELDS
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.report.narration.bodies import ENVELOPE_FIELDS
 
 _Field = tuple[str, ...]
 """The type of a message, followed by the object keys that lead to a value."""

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import cached_property
 from itertools import zip_longest
 
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, is_lasting_damage
+from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, TracedMessage, is_lasting_damage
 from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.other_keys import OTHER_KEY
@@ -25,27 +25,26 @@ from rashomon.harness.diagnosis.explanation.recorded_findings import (
 from rashomon.harness.diagnosis.explanation.store_accesses import StoreAccesses
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCause, Traffic
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import find_injections
+from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.history.trace import Step
-from rashomon.harness.report.narration.events import proof_events
-from rashomon.harness.report.narration.folding import fold_events, shorten
-from rashomon.harness.report.narration.narrator import ProgramNarrator
-from rashomon.harness.report.text import plain_text
+from rashomon.harness.history.values import plain_text
 
 _MAX_FINDINGS = 10
 _MAX_OPERATIONS = 12
-_MAX_LINES = 30
 _INCOMPLETE = "The trace lacks messages behind this finding. It keeps only the end of a long run, so try a shorter run."
+
+NarrateProof = Callable[[Finding, Sequence[TracedMessage], Sequence[RecordedInjection]], list[str]]
+"""Describes the operations of a finding, its messages and the relevant faults as lines of text."""
 
 
 def explain_findings(
-    checks: Sequence[CheckResult], history: Sequence[Event], steps: Iterable[Step]
+    checks: Sequence[CheckResult], history: Sequence[Event], steps: Iterable[Step], narrate: NarrateProof
 ) -> list[CheckResult]:
     """Return the checks with explanations for their first findings. `steps` are read only if there is such a finding."""
     if not (findings := _explainable(checks)[:_MAX_FINDINGS]):
         return list(checks)
-    explainer = _FindingExplainer(Traffic(steps, find_injections(history)), history, findings)
+    explainer = _FindingExplainer(Traffic(steps, find_injections(history)), history, findings, narrate)
     return _with_explanations(checks, findings, explainer.explained)
 
 
@@ -115,10 +114,13 @@ def _with_explanations(
 
 
 class _FindingExplainer:
-    def __init__(self, traffic: Traffic, history: Sequence[Event], findings: Sequence[Finding]) -> None:
+    def __init__(
+        self, traffic: Traffic, history: Sequence[Event], findings: Sequence[Finding], narrate: NarrateProof
+    ) -> None:
         record = pair_events(history)
         self._traffic = traffic
         self._findings = findings
+        self._narrate = narrate
         self._operations = {operation.index: operation for operation in (*record.operations, *record.failed)}
         self._stores = StoreAccesses(traffic, any(map(proof_messages.overwrites, record.operations)))
 
@@ -149,9 +151,7 @@ class _FindingExplainer:
             cause = TracedCause(_INCOMPLETE, self._shown(proof))
         selected = sorted(set(cause.messages), key=lambda message: message.number)
         messages = [self._traffic.for_results(message, focus) for message in selected]
-        narrator = ProgramNarrator()
-        rows = fold_events(proof_events(finding, messages, self._traffic.faults, narrator), None, narrator, {}).rows
-        lines = [plain_text(str(row.line(narrator))) for row in shorten(rows, _MAX_LINES)]
+        lines = self._narrate(finding, messages, self._traffic.faults)
         return MessageExplanation(plain_text(cause.summary), messages, lines)
 
     def _missing_element(self, finding: Finding) -> int | None:

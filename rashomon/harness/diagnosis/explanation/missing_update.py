@@ -18,7 +18,7 @@ from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCa
 from rashomon.harness.diagnosis.fault_timeline import replica_order
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.narration.bodies import payload
+from rashomon.harness.history.message_bodies import payload
 from rashomon.harness.text import counted, list_names
 
 _MAX_ATTEMPTS = 6

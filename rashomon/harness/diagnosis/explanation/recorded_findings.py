@@ -20,10 +20,9 @@ from rashomon.harness.diagnosis.explanation.value_path import explain_missed_wri
 from rashomon.harness.diagnosis.explanation.write_path import WritePath
 from rashomon.harness.diagnosis.explanation.written_values import MissedWrite, WrittenValues
 from rashomon.harness.diagnosis.fault_timeline import read_roles
-from rashomon.harness.history.events import Event
+from rashomon.harness.history.events import Event, last_time
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import pair_events
-from rashomon.harness.report.operations import last_time
 
 _MISSED_WRITES = (
     "stale read",

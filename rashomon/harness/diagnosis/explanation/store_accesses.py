@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
 from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES, ErrorCode, error_code
+from rashomon.harness.history.message_bodies import describe_json, words_in
 from rashomon.harness.history.values import canonical
-from rashomon.harness.report.narration.bodies import describe_json, words_in
 
 _SEQUENTIAL_STORE, _EVENTUAL_STORE = "seq-kv", "lww-kv"
 _RECENT_VALUES = 128  # well above the number of old states that this store keeps

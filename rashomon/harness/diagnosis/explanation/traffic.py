@@ -10,12 +10,11 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.result import TracedMessage
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.deliveries import Delivery, Transit, follow_messages
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.message_bodies import abbreviate
+from rashomon.harness.history.responses import Responses
 from rashomon.harness.history.trace import DROPPED, Step
-from rashomon.harness.report.narration.bodies import abbreviate
-from rashomon.harness.report.narration.events import StoryEvent, follow_messages
-from rashomon.harness.report.narration.narrator import Delivery
-from rashomon.harness.report.narration.responses import Responses
 
 
 @dataclass(slots=True, eq=False)
@@ -31,7 +30,7 @@ class SentMessage:
     type: str
     is_randomly_lost: bool
     """Whether the message was lost by itself, and not because its link was cut."""
-    event: StoryEvent
+    transit: Transit
     packed_body: bytes
     """The decoded bodies of a long trace would take a gigabyte."""
     request: SentMessage | None = field(default=None, repr=False)
@@ -44,7 +43,7 @@ class SentMessage:
 
     @property
     def delivery(self) -> Delivery:
-        return self.event.delivery or Delivery(self.target)
+        return self.transit.delivery
 
     @property
     def arrival_ns(self) -> float:
@@ -97,9 +96,8 @@ class Traffic:
         self._last_ns = float("-inf")
         self._stops = list(stops)
         requests: dict[tuple[str, str, str], SentMessage] = {}
-        for step, event in follow_messages(self._observe(steps)):
+        for step, transit in follow_messages(self._observe(steps)):
             body, source, target = step["message"], step["replica"], step["peer"]
-            event.fields = {}
             message = SentMessage(
                 number=len(self.messages),
                 key=step["key"],
@@ -108,7 +106,7 @@ class Traffic:
                 target=target,
                 type=body.get("type", "message"),
                 is_randomly_lost=step.get("fate") == "lost",
-                event=event,
+                transit=transit,
                 packed_body=marshal.dumps(body),
             )
             self.messages.append(message)
@@ -145,7 +143,7 @@ class Traffic:
 
     def fault_that_dropped(self, message: SentMessage) -> RecordedInjection | None:
         """Return the partition that had cut the link of a message when the message was lost, if there is one."""
-        lost_ns = message.event.lost_ns
+        lost_ns = message.transit.lost_ns
         if lost_ns is None or message.is_randomly_lost or message.delivery.fate != "lost":
             return None
         link = f"{message.source}->{message.target}"

@@ -4,7 +4,7 @@
 - `relevance.py` has the rules for selecting events that all views share.
 - `story.py` assembles the story that `rashomon run` prints for a scenario, and that the report draws. `events.py`
   collects its events, `point.py` checks the scenario's point against them, and `folding.py` makes them short.
-- `events.py` also selects the events behind a finding about a program, and `bodies.py` shortens the messages of programs.
+- `events.py` also selects the events behind a finding about a program.
 - `servers.py` selects the events of servers in virtual time, with their log lines.
 - `overview.py` selects the few events that `rashomon compare` and `rashomon demo` show.
 - `details.py` selects the events that `rashomon shrink` prints and saves for the report.

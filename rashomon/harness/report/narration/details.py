@@ -14,24 +14,30 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
+from rashomon.harness.checkers.result import Finding, TracedMessage
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.deliveries import Delivery, is_send_between_replicas
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.report.narration.events import fault_events, first_roles, in_order, operation_events, step_events
-from rashomon.harness.report.narration.folding import fold_events, shorten
-from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, Narrator, ProgramNarrator
-from rashomon.harness.report.narration.relevance import (
-    is_background,
-    is_replica_event,
-    is_send_between_replicas,
-    without_start_logs,
+from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.history.responses import with_responses
+from rashomon.harness.history.values import plain_text
+from rashomon.harness.report.narration.events import (
+    fault_events,
+    first_roles,
+    in_order,
+    operation_events,
+    proof_events,
+    step_events,
 )
-from rashomon.harness.report.narration.responses import with_responses
+from rashomon.harness.report.narration.folding import fold_events, shorten
+from rashomon.harness.report.narration.narrator import Fields, Line, Narrator, ProgramNarrator
+from rashomon.harness.report.narration.relevance import is_background, is_replica_event, without_start_logs
 from rashomon.harness.report.narration.servers import focus_on_keys, select_log_lines, server_events
 from rashomon.node.protocol import Protocol
 
 MAX_LINES = 80  # a longer description loses its beginning
 _MAX_PROGRAM_LINES = 40
+_MAX_PROOF_LINES = 30
 
 _MILESTONES = ("request", "reply", "fault", "violation")
 """The kinds of lines that start a new section of the description. Repeated lines are merged only within a section."""
@@ -81,6 +87,15 @@ def _narrate_programs(steps: Sequence[Fields], history: Sequence[Event], until_n
         (event for event in events if until_ns is None or event.time_ns <= until_ns), None, narrator, {}
     )
     return [row.line(narrator) for row in shorten(folded.rows, _MAX_PROGRAM_LINES)]
+
+
+def narrate_proof(
+    finding: Finding, messages: Sequence[TracedMessage], faults: Sequence[RecordedInjection]
+) -> list[str]:
+    """Describe the operations of a finding about a program, with the messages and the faults behind them."""
+    narrator = ProgramNarrator()
+    rows = fold_events(proof_events(finding, messages, faults, narrator), None, narrator, {}).rows
+    return [plain_text(str(row.line(narrator))) for row in shorten(rows, _MAX_PROOF_LINES)]
 
 
 def narrate_servers(

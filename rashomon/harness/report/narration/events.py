@@ -14,16 +14,12 @@ from typing import Any
 from rashomon.harness.checkers.result import Finding, TracedMessage
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.deliveries import CLIENT, Delivery, follow_messages, is_send_between_replicas
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.log_lines import LogLine
-from rashomon.harness.report.narration.narrator import CLIENT, REPLICA_PHRASES, Delivery, Fields, Line, Narrator
-from rashomon.harness.report.narration.relevance import (
-    HEALING_STEPS,
-    is_replica_event,
-    is_send_between_replicas,
-    without_start_logs,
-)
+from rashomon.harness.report.narration.narrator import REPLICA_PHRASES, Fields, Line, Narrator
+from rashomon.harness.report.narration.relevance import HEALING_STEPS, is_replica_event, without_start_logs
 from rashomon.harness.report.text import as_integer
 from rashomon.harness.spec.run import ScenarioSpec
 
@@ -51,8 +47,6 @@ class StoryEvent:
     """The sender of a message, a request or a reply."""
     process_state: str = ""
     """The state of the replica's process after this event, if the event changes it: `up`, `down` or `paused`."""
-    lost_ns: int | None = None
-    """The time at which the network lost a message."""
     is_verified: bool = True
     """False for the injection or healing of a fault, unless a measurement confirmed its effect."""
 
@@ -125,13 +119,13 @@ def retry_events(steps: Iterable[Fields], narrator: Narrator) -> Iterator[StoryE
 
 def step_events(steps: Sequence[Fields], narrator: Narrator) -> Iterator[StoryEvent]:
     """Yield the messages between replicas, the changes of role and state, the log lines, and the kills, pauses and restarts."""
-    messages = {id(step): event for step, event in follow_messages(steps)}
+    transits = {id(step): transit for step, transit in follow_messages(steps)}
     roles_differ = len({step["role"] for step in steps if step["what"] == "role"}) > 1
     has_role: set[str] = set()
     for step in without_start_logs(steps):
         time_ns, kind, replica = step["time"], step["what"], step["replica"]
         if is_send_between_replicas(step):
-            yield messages[id(step)]
+            yield message_event(time_ns, replica, step["message"], transits[id(step)].delivery)
         elif is_replica_event(step):
             yield _replica_event(narrator, time_ns, replica, kind, str(step.get("why", "")))
         elif kind == "state":
@@ -148,39 +142,6 @@ def step_events(steps: Sequence[Fields], narrator: Narrator) -> Iterator[StoryEv
 def message_event(time_ns: int, source: str, message: Fields, delivery: Delivery) -> StoryEvent:
     line = Line(time_ns, "message", "", source)
     return StoryEvent(line, "message", message.get("type"), message, delivery=delivery, source=source)
-
-
-def follow_messages(steps: Iterable[Fields]) -> Iterator[tuple[Fields, StoryEvent]]:
-    """Yield the `send` step and an event for each message between replicas.
-
-    Later steps update the event's `delivery`, which is therefore final only when the iterator is exhausted.
-    """
-    duplicated: set[str] = set()
-    in_flight: dict[str, StoryEvent] = {}
-    down: set[str] = set()
-    for step in steps:
-        kind, replica = step["what"], step["replica"]
-        if is_send_between_replicas(step):
-            late_ns = step["late_ns"] if type(step.get("late_ns")) is int else 0
-            delivery = Delivery(step["peer"], str(step.get("fate", "on time")), late_ns)
-            event = in_flight[step["key"]] = message_event(step["time"], replica, step["message"], delivery)
-            if delivery.fate == "duplicated":
-                duplicated.add(step["key"])
-            yield step, event
-        elif kind in ("deliver", "lost") and (sent := in_flight.pop(step["key"], None)) and sent.delivery:
-            if sent.delivery.peer in down:
-                sent.delivery = sent.delivery._replace(fate="receiver down")
-            elif kind == "lost":
-                sent.delivery, sent.lost_ns = sent.delivery._replace(fate="lost"), step["time"]
-            else:
-                fate = "duplicated" if step["key"] in duplicated else sent.delivery.fate
-                sent.delivery = sent.delivery._replace(fate=fate, arrival_ns=step["time"])
-            if step["key"] in duplicated and sent.delivery.arrival_ns is None:  # the other copy may still arrive
-                in_flight[step["key"]] = sent
-        elif _PROCESS_STATES.get(kind) == "down":
-            down.add(replica)
-        elif kind == "start":
-            down.discard(replica)
 
 
 def log_event(line: LogLine, narrator: Narrator) -> StoryEvent:

@@ -17,8 +17,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rashomon.harness.diagnosis.fault_timeline import replica_order
+from rashomon.harness.history.deliveries import Delivery
 from rashomon.harness.report.narration.events import StoryEvent
-from rashomon.harness.report.narration.narrator import Delivery, Line, Narrator
+from rashomon.harness.report.narration.narrator import Line, Narrator
 from rashomon.harness.report.narration.relevance import is_background, routine_traffic
 from rashomon.node.protocol import Protocol
 

@@ -13,12 +13,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal, NamedTuple, TypeGuard
+from typing import Any, Literal, NamedTuple
 
+from rashomon.harness.history.deliveries import CLIENT, Delivery
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.maelstrom_messages import describe_error
-from rashomon.harness.history.values import show
-from rashomon.harness.report.narration.bodies import MAX_ENTRIES, describe_body, describe_json
+from rashomon.harness.history.message_bodies import MAX_ENTRIES, describe_body, describe_json
+from rashomon.harness.history.values import is_transaction, show
 from rashomon.harness.text import counted
 from rashomon.node.describe import describe_message, describe_operation, describe_value
 from rashomon.node.protocol import Protocol
@@ -26,8 +27,6 @@ from rashomon.node.protocol import Protocol
 Fields = Mapping[str, Any]
 """A JSON object from a trace: a message, a journal record, an operation or an outcome."""
 
-CLIENT = "client"
-"""The name that stands for any client in a trace."""
 VIOLATION_PREFIX = "INVARIANT VIOLATED: "
 _MAX_OMITTED_NAMES = 5
 _SLOW_MESSAGE_NS = 50_000_000
@@ -65,19 +64,6 @@ class Line(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.time_ns / 1e9:8.3f}  {self.text}"
-
-
-class Delivery(NamedTuple):
-    """The fate of a message that was sent to one peer."""
-
-    peer: str
-    fate: str = "on time"
-    """How the message was delivered: `on time`, `lost`, `late` or `duplicated`, as recorded in the trace. A story also
-    distinguishes `receiver down`.
-    """
-    late_ns: int = 0
-    arrival_ns: int | None = None
-    """The time at which the message arrived, if that is known."""
 
 
 class Narrator:
@@ -305,15 +291,6 @@ class ProgramNarrator(Narrator):
                 f"{len(result):,} values" if is_long else describe_json(result)
             )  # `...` would seem to hide a missing value
         return super()._content(operation, outcome)
-
-
-def is_transaction(value: object) -> TypeGuard[list[list[Any]]]:
-    """Return whether a value is a list of steps such as `["r", "x", null]`."""
-    return (
-        isinstance(value, list)
-        and bool(value)
-        and all(isinstance(step, list) and len(step) == 3 and isinstance(step[0], str) for step in value)
-    )
 
 
 class PacketNarrator(Narrator):

@@ -15,15 +15,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from rashomon.harness.history.deliveries import Delivery, is_send_between_replicas
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, Narrator
-from rashomon.harness.report.narration.relevance import (
-    HEALING_STEPS,
-    is_background,
-    is_replica_event,
-    is_send_between_replicas,
-)
+from rashomon.harness.report.narration.narrator import Fields, Line, Narrator
+from rashomon.harness.report.narration.relevance import HEALING_STEPS, is_background, is_replica_event
 from rashomon.node.protocol import Protocol, replica_number
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from rashomon.harness.report.narration.narrator import CLIENT, REPLICA_PHRASES, Fields
+from rashomon.harness.report.narration.narrator import REPLICA_PHRASES, Fields
 from rashomon.node.protocol import Protocol
 
 HEALING_STEPS = {"kill": "start", "wipe": "start", "pause": "resume"}
@@ -37,7 +37,3 @@ def without_start_logs(steps: Sequence[Fields]) -> Iterator[Fields]:
         if (previous, step["what"]) != ("start", "log"):
             yield step
         previous = step["what"]
-
-
-def is_send_between_replicas(step: Fields) -> bool:
-    return step["what"] == "send" and CLIENT not in (step["replica"], step["peer"])

@@ -22,8 +22,10 @@ from rashomon.harness.checkers.checker import CheckOptions, run_checker
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.scenario import ScenarioChecker
 from rashomon.harness.diagnosis.fault_timeline import replica_order
+from rashomon.harness.history.deliveries import CLIENT
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES
+from rashomon.harness.history.responses import with_responses
 from rashomon.harness.report.log_lines import read_log_lines, read_virtual_logs
 from rashomon.harness.report.narration.events import (
     StoryEvent,
@@ -39,9 +41,8 @@ from rashomon.harness.report.narration.events import (
     step_events,
 )
 from rashomon.harness.report.narration.folding import StoryRow, fold_events, shorten
-from rashomon.harness.report.narration.narrator import CLIENT, Fields, Narrator, PacketNarrator, ProgramNarrator
+from rashomon.harness.report.narration.narrator import Fields, Narrator, PacketNarrator, ProgramNarrator
 from rashomon.harness.report.narration.point import CheckedPoint, PointEvidence, check_against_run
-from rashomon.harness.report.narration.responses import with_responses
 from rashomon.harness.report.narration.servers import focus_on_keys, select_log_lines, server_events
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, plain_text

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from rashomon.harness.history.deliveries import CLIENT
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.maelstrom_messages import error_code
-from rashomon.harness.report.narration.narrator import CLIENT, Fields
+from rashomon.harness.history.trace import Step
 
 
 class Responses:
@@ -19,9 +20,9 @@ class Responses:
 
     def __init__(self) -> None:
         self._fields_by_reply: dict[tuple[str, int], dict[str, Any]] = {}
-        self._delivery: Fields = {}
+        self._delivery: Step = {}
 
-    def observe(self, step: Fields) -> None:
+    def observe(self, step: Step) -> None:
         """Take the next step of a trace. A `reply` directly follows the delivery of the response that caused it."""
         delivery, self._delivery = self._delivery, step if step["what"] == "deliver" else {}
         if step["what"] != "reply" or delivery.get("replica") != CLIENT:
@@ -37,7 +38,7 @@ class Responses:
         return self._fields_by_reply.get((f"p{process}", return_ns), {}) if type(return_ns) is int else {}
 
 
-def with_responses(history: Iterable[Event], steps: Iterable[Fields]) -> Iterator[Event]:
+def with_responses(history: Iterable[Event], steps: Iterable[Step]) -> Iterator[Event]:
     """Yield the events of a history, with the keys of `Responses` in the completions."""
     responses = Responses()
     for step in steps:

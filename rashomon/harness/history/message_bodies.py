@@ -6,7 +6,7 @@ import json
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from rashomon.harness.report.text import plain_text
+from rashomon.harness.history.values import plain_text
 
 ENVELOPE_FIELDS = ("type", "msg_id", "in_reply_to")
 _OMITTED = "..."
