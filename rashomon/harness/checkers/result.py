@@ -22,6 +22,9 @@ NEEDS_WHOLE_HISTORY = "needs_whole_history"
 For example, a later read could find a write that appears to be lost.
 """
 
+LAST_OUTPUT = "; last output: "
+"""Separates the exit status from the quoted log where a history describes an exit. This is a file format."""
+
 _RANK: dict[Verdict, int] = {"valid": 0, "unknown": 1, "violation": 2}
 
 
@@ -37,13 +40,36 @@ class Omission:
     node: str | None
     """The replica that lacks the update, or None if the history names no replicas."""
     read: int
-    """The read that shows that the update is missing."""
+    """The operation that shows that the update is missing: a read, or another operation that acts on the state."""
     update: int | None = None
     """The operation that made the update, or None if it is unknown which update is missing, as with most counters."""
     value: Any = None
     """The value of `update`, such as the element that was added."""
     origin: str | None = None
     """The replica that received `update` from the client, or None if that is unknown."""
+
+    @classmethod
+    def of(cls, update: HistoryOperation | None, read: HistoryOperation) -> Omission:
+        if update is None:
+            return cls(read.replica, read.index)
+        return cls(read.replica, read.index, update.index, update.value, update.replica)
+
+
+@dataclass(frozen=True)
+class ReplicaExit:
+    """The crash of a replica."""
+
+    replica: str
+    status: str
+    """How the process ended, such as `exit code 5` or `ended by SIGSEGV`."""
+    error: str = ""
+    """The error and the last lines of the replica's log, separated by ` / `."""
+
+    @classmethod
+    def parse(cls, replica: str, description: str) -> ReplicaExit:
+        """Parse `Death.sentence`, which is the form in which a history stores an exit."""
+        event, _, output = description.partition(LAST_OUTPUT)
+        return cls(replica, event.partition(": ")[2].removesuffix("."), output.partition("\n")[0].removesuffix("."))
 
 
 @dataclass(frozen=True)
@@ -176,6 +202,10 @@ class Finding:
     """
     omission: Omission | None = field(default=None, repr=False, kw_only=True)
     """The node that lacks an update, and that update, if this is what the finding reports. It is stored only if it is set."""
+    replica_exit: ReplicaExit | None = field(default=None, repr=False, kw_only=True)
+    """The crash that the finding reports. It is stored only if it is set."""
+    other_key: str | None = field(default=None, repr=False, kw_only=True)
+    """The key to which the value of a `value from nowhere` was really written. It is stored only if it is set."""
     explanation: MessageExplanation | None = field(default=None, repr=False, compare=False, kw_only=True)
     """The messages that explain the finding. It is stored only if it is set."""
     crash: CrashEvidence | None = field(default=None, repr=False, compare=False, kw_only=True)
@@ -300,7 +330,7 @@ class CheckResult:
         for finding in (*result["findings"], *result["allowed"]):
             del finding["suggests_initial_value"], finding["maelstrom_gap"], finding["caused_by"], finding["assertion"]
             del finding["rules_out"]
-            for optional in ("omission", "explanation", "crash"):
+            for optional in ("omission", "replica_exit", "other_key", "explanation", "crash"):
                 if finding[optional] is None:
                     del finding[optional]
         if self.linearization is not None:

@@ -17,6 +17,7 @@ from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
 from rashomon.harness.checkers.run.error_counts import ErrorCount
+from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_number, value_text
 from rashomon.harness.run_result import CASE_FIELDS, RunResult
 from rashomon.harness.spec.run import Named
@@ -57,7 +58,7 @@ def parse_results(directory: Path, stored: Mapping[str, Any], spec: Mapping[str,
 
 def _complete(result: RunResult, is_stored: bool) -> RunResult:
     """Supply what damaged results and those of earlier versions lack."""
-    changes: dict[str, Any] = {}
+    changes: dict[str, Any] = {"checks": with_facts(result.checks)}
     if not result.reason:
         unchecked = "The run ended before its history was checked, so there is no verdict."
         changes["reason"] = "No reason was recorded." if is_stored else unchecked
@@ -68,7 +69,7 @@ def _complete(result: RunResult, is_stored: bool) -> RunResult:
     if result.verdict == "valid" and result.interrupted:
         reason = "the run was interrupted, so it may have missed a violation"
         changes |= {"verdict": "unknown", "reason": reason, "headline": "", "rests_on": None}
-    return replace(result, **changes) if changes else result
+    return replace(result, **changes)
 
 
 def _parse_fields(record_type: type, stored: Mapping[str, Any]) -> dict[str, Any]:

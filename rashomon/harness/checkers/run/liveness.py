@@ -38,7 +38,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.result import CheckResult, Finding, ReplicaExit
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
@@ -139,8 +139,9 @@ def _finding(event: Event) -> Finding:
     detail = text.removesuffix(".")
     if event["f"] == DIED:
         replicas = " and ".join(event.get("replicas") or ["A replica"])
+        sentence = f"{replicas} crashed.\nAt {time / 1e9:.3f} s, {detail}."
         return Finding(
-            Liveness.name, CRASHED, f"{replicas} crashed.\nAt {time / 1e9:.3f} s, {detail}.", prefix_end=time
+            Liveness.name, CRASHED, sentence, prefix_end=time, replica_exit=ReplicaExit.parse(replicas, text)
         )
     sentence = f"The cluster stopped making progress.\n{capitalize(detail)}."
     return Finding(Liveness.name, NO_PROGRESS, sentence, prefix_end=time)

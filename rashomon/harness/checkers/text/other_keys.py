@@ -13,18 +13,18 @@ from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, show
 
 OTHER_KEY = "A read returned a value that was written only to another key."
-_NEVER_WRITTEN = "A read returned a value that was never written."
+_FROM_NOWHERE = "value from nowhere"
 
 
 def with_other_keys(result: CheckResult, read_operations: Callable[[], Sequence[HistoryOperation]]) -> CheckResult:
     """Name the write behind each value that a finding calls unwritten. The history is read only if there is such a finding."""
-    if not any(finding.sentence.startswith(_NEVER_WRITTEN) for finding in result.findings):
+    if not any(finding.anomaly == _FROM_NOWHERE for finding in result.findings):
         return result
     writes = (operation for operation in reversed(read_operations()) if written_value(operation) is not NO_VALUE)
     write_by_value = {canonical(written_value(write)): write for write in writes}
 
     def corrected(finding: Finding) -> Finding:
-        if not finding.sentence.startswith(_NEVER_WRITTEN) or len(finding.operations) != 1:
+        if finding.anomaly != _FROM_NOWHERE or len(finding.operations) != 1:
             return finding
         (read,) = finding.operations
         write = write_by_value.get(canonical(read.get("result"))) if read.get("f") in READS else None
@@ -32,6 +32,6 @@ def with_other_keys(result: CheckResult, read_operations: Callable[[], Sequence[
             return finding
         facts = finding.sentence.splitlines()[1:]
         facts.insert(1, f"{who(write)} wrote {show(read['result'])} to {write.key}, not to {finding.key}.")
-        return replace(finding, sentence="\n".join([OTHER_KEY, *facts]))
+        return replace(finding, sentence="\n".join([OTHER_KEY, *facts]), other_key=write.key)
 
     return replace(result, findings=list(map(corrected, result.findings)))
