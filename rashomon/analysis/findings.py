@@ -15,13 +15,13 @@ from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START, NOT_RECEIVED
 from rashomon.harness.diagnosis.fault_kinds import CRASH, PAUSE, POWER_LOSS, kind_of_injection
+from rashomon.harness.diagnosis.log_lines import read_log_lines
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.sightings import rank_of
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.functions import READS
 from rashomon.harness.report.headline import headline_of_finding, lost_counts_by_key, read_causes
-from rashomon.harness.report.log_lines import read_log_lines
 from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page import FindingMessages, finding_messages, read_flows
 from rashomon.harness.report.pictures.finding import FindingView

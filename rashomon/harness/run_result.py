@@ -383,6 +383,12 @@ def describe_disqualification(result: RunResult) -> str | None:
     return "the client failed its check" if result.client_bug and result.verdict != "violation" else None
 
 
+def describe_unexpected(result: RunResult) -> str:
+    """Return a few words that say why a run is not as expected, such as `expected: valid` or `interrupted`."""
+    is_otherwise_met = result.expectation.is_met(result.verdict, result.anomalies)
+    return (is_otherwise_met and describe_disqualification(result)) or f"expected: {result.expectation}"
+
+
 def _as_json(value: object) -> object:
     if isinstance(value, list):
         return [_as_json(entry) for entry in value]

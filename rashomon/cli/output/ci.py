@@ -35,14 +35,8 @@ from rashomon.harness.report.junit import (
 )
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.run_directory import read_results
-from rashomon.harness.report.summary import (
-    describe_unexpected,
-    failover_time,
-    for_display,
-    outcome_line,
-    verified_faults,
-)
-from rashomon.harness.run_result import RunResult
+from rashomon.harness.report.summary import failover_time, for_display, outcome_line, verified_faults
+from rashomon.harness.run_result import RunResult, describe_unexpected
 from rashomon.harness.runs.campaign_junit import UNFINISHED, record_errors
 from rashomon.harness.runs.campaign_results import explain_run
 from rashomon.harness.runs.directories import campaign_directory

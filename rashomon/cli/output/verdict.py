@@ -38,13 +38,12 @@ from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.errors import announced
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.narration.story import Story
 from rashomon.harness.report.page import is_advice_optional, notes_on_client
-from rashomon.harness.report.summary import describe_unexpected, limits_sentence, shrink_command, silent_sentence
-from rashomon.harness.run_result import RunResult
+from rashomon.harness.report.summary import limits_sentence, shrink_command, silent_sentence, warning_sentences
+from rashomon.harness.run_result import RunResult, describe_unexpected
 from rashomon.harness.runs.evidence_summary import join_outages
 from rashomon.harness.runs.simulated_steps import is_timing_note
 from rashomon.harness.text import counted, list_first

@@ -18,7 +18,6 @@ from rashomon.harness.report.run_directory import is_run_directory
 from rashomon.harness.report.summary import (
     ListedRun,
     Status,
-    describe_unexpected,
     longest_outage,
     outcome_line,
     read_listed_run,
@@ -26,6 +25,7 @@ from rashomon.harness.report.summary import (
     system_name,
     verified_faults,
 )
+from rashomon.harness.run_result import describe_unexpected
 
 COMPARISON = "compare.html"
 """The name of the page that `rashomon compare` writes into the directory of the campaign."""

@@ -17,16 +17,9 @@ from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.files import locked, write_atomically
 from rashomon.harness.outcome import Tally
-from rashomon.harness.report.summary import (
-    describe_unexpected,
-    flow_notes,
-    for_display,
-    limits_sentence,
-    seed_text,
-    silent_sentence,
-)
+from rashomon.harness.report.summary import flow_notes, for_display, limits_sentence, seed_text, silent_sentence
 from rashomon.harness.report.text import name_with_options, plain_text
-from rashomon.harness.run_result import RunResult
+from rashomon.harness.run_result import RunResult, describe_unexpected
 
 JUNIT_FILE = "junit.xml"
 _LOCK_SECONDS = 10.0

@@ -13,13 +13,12 @@ from typing import Any, NamedTuple, Protocol
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.client_advice import (
-    CLASS_ADVICE,
-    ClientAdvice,
     may_come_from_resending,
     question_of_client,
 )
 from rashomon.harness.diagnosis.fault_timeline import read_notes, replica_order
 from rashomon.harness.diagnosis.finding_order import worst_first
+from rashomon.harness.diagnosis.log_lines import LogLine, LogLines, read_log_lines
 from rashomon.harness.extensions import (
     FLOWS_EXTENSION,
     load_part,
@@ -28,8 +27,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.headline import Causes, headline, read_causes, why_lost
-from rashomon.harness.report.log_lines import Entry, LogLine, LogLines, merge_with_events, read_log_lines
-from rashomon.harness.report.log_summary import warning_sentences
+from rashomon.harness.report.log_entries import Entry, merge_with_events
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
 from rashomon.harness.report.narration.story import Story, read_story, story_of_finding
@@ -50,23 +48,17 @@ from rashomon.harness.report.pictures.sequence_diagram import Diagram, lay_out
 from rashomon.harness.report.proof_logs import lines_of_proof, with_exceptions_on_one_line
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.report.run_directory import RunDirectory
-from rashomon.harness.report.summary import (
-    describe_unexpected,
-    for_display,
-    shrink_command,
-    status_of,
-    success_fraction,
-)
+from rashomon.harness.report.summary import for_display, shrink_command, status_of, success_fraction, warning_sentences
 from rashomon.harness.report.text import (
     as_integer,
     as_sentences,
     plain_text,
 )
 from rashomon.harness.report.trace_file import read_steps
-from rashomon.harness.run_result import RunResult
+from rashomon.harness.run_result import RunResult, describe_unexpected
 from rashomon.harness.sources import is_description_path
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
-from rashomon.harness.systems.external_loader import BadDescription, load_external_system
+from rashomon.harness.systems.external_loader import advice_for
 
 _MAX_FINDINGS_IN_LOG = 5
 _PASSED_CHECK = "The client passed its check. If you still suspect it:"
@@ -240,14 +232,6 @@ def is_advice_optional(advice: str, has_cause: bool = False) -> bool:
     That includes an untested or resending client, if the traffic between the replicas shows the cause of the finding.
     """
     return advice.startswith(_PASSED_CHECK) or (has_cause and advice.startswith((_UNTESTED, _MAY_RESEND)))
-
-
-def advice_for(system: str) -> ClientAdvice:
-    """Return the advice for the client of a system description, or that for a class if the file cannot be read."""
-    try:
-        return load_external_system(system).client_kind.advice
-    except BadDescription:
-        return CLASS_ADVICE
 
 
 def read_flows(run: RunDirectory) -> object | None:

@@ -18,8 +18,8 @@ from typing import Any
 from markupsafe import Markup
 
 from rashomon.harness.diagnosis.fault_timeline import Note, RoleInterval, final_reads_begin
+from rashomon.harness.diagnosis.log_lines import LogLine
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.log_lines import LogLine
 from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
 from rashomon.harness.report.pictures.finding import FindingView
 from rashomon.harness.report.run_directory import RunDirectory

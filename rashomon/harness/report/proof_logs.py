@@ -9,8 +9,9 @@ from dataclasses import replace
 from itertools import groupby
 
 from rashomon.harness.checkers.result import MessageExplanation
-from rashomon.harness.report.log_lines import LogLine, line_pattern
+from rashomon.harness.diagnosis.log_lines import LogLine
 from rashomon.harness.report.text import plain_text
+from rashomon.harness.systems.log_text import line_pattern
 
 MAX_LINES = 16
 _MAX_WITH_VALUE = 8

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Literal
@@ -14,7 +15,7 @@ from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.report.run_directory import read_results, read_spec
 from rashomon.harness.report.text import as_dictionaries, as_number, as_sentences, name_with_options, plain_text
-from rashomon.harness.run_result import RunResult, describe_disqualification
+from rashomon.harness.run_result import LogWarning, RunResult
 
 Status = Literal["valid", "violation", "unknown", "failed", "running", "incomplete", "damaged"]
 """The verdict of a run, or the reason why it has none: it could not be executed (`failed`), it is still `running`, its
@@ -90,12 +91,6 @@ def status_of(result: RunResult) -> Status:
     return "failed" if result.error else result.verdict
 
 
-def describe_unexpected(result: RunResult) -> str:
-    """Return a few words that say why a run is not as expected, such as `expected: valid` or `interrupted`."""
-    is_otherwise_met = result.expectation.is_met(result.verdict, result.anomalies)
-    return (is_otherwise_met and describe_disqualification(result)) or f"expected: {result.expectation}"
-
-
 def outcome_line(result: RunResult) -> str:
     """Return one line that says what happened: the headline, or else why the run has no verdict."""
     headline = "" if result.verdict == "unknown" else result.headline
@@ -169,3 +164,21 @@ def silent_sentence(result: RunResult) -> str:
     """Return a sentence such as `n3 served no operation after healing`. Empty if no such replica was recorded."""
     replicas = as_sentences(result.silent_replicas)
     return f"{', '.join(replicas)} served no operation after healing" if replicas else ""
+
+
+def warning_sentences(warnings: Iterable[LogWarning]) -> list[str]:
+    """Format each warning as a sentence: `n1, n2 logged 14 times, first at 3.2 s, after kill n3: peer is unreachable`."""
+    sentences = []
+    for kind in warnings:
+        count, faults = kind.count, as_sentences(kind.faults)
+        times = "once" if count == 1 else f"{count:,} times"
+        if kind.may_be_more:
+            times += " or more"
+        if count != 1:
+            times += ", first"
+        after = f"after {' and '.join(faults)}" if faults else "before any fault"
+        sentences.append(
+            f"{', '.join(as_sentences(kind.replicas))} logged {times} at "
+            f"{kind.first_seconds:.1f} s, {after}: {plain_text(kind.text)}"
+        )
+    return sentences

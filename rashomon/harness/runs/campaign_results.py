@@ -12,8 +12,7 @@ from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.values import visible
 from rashomon.harness.outcome import conclude_runs
-from rashomon.harness.report.summary import describe_unexpected
-from rashomon.harness.run_result import RunResult
+from rashomon.harness.run_result import RunResult, describe_unexpected
 from rashomon.harness.text import counted
 
 _MAX_SHOWN_OPERATIONS = 12

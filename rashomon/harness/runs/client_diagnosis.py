@@ -12,9 +12,9 @@ from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
 from rashomon.harness.history.functions import READING
 from rashomon.harness.history.operation_errors import NO_ROLLBACK
 from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.report.page import advice_for
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.external_loader import advice_for
 from rashomon.harness.workloads import WORKLOADS
 
 _CANNOT_RUN = (126, 127)

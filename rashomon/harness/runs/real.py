@@ -29,6 +29,7 @@ from rashomon.harness.clusters.machine_usage import free_memory
 from rashomon.harness.clusters.networks.outside import describe_unobserved
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.rescued_logs import rescuing_logs_to
+from rashomon.harness.diagnosis.log_summary import describe_stall_from_logs
 from rashomon.harness.engine.idle_time import PhasesWithoutIdleTime
 from rashomon.harness.engine.monitor import (
     Leaders,
@@ -54,7 +55,6 @@ from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.events import HARNESS, Event, HistoryWriter
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
-from rashomon.harness.report.log_summary import describe_stall_from_logs
 from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.formation import Formation
 from rashomon.harness.runs.kept_data import keeps_data, save_data

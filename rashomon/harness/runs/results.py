@@ -30,13 +30,13 @@ from rashomon.harness.checkers.run.operation_evidence import has_declarations
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
+from rashomon.harness.diagnosis.log_summary import new_warnings
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event, SavedHistory
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.message_counts import MessageCounts, message_counts
 from rashomon.harness.history.operations import OperationCounts, count_operations
-from rashomon.harness.report.log_summary import new_warnings
 from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunGuarantees, RunResult, SurvivingWrite
 from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.evidence_summary import CRASH, LEADER, NETWORK, caveats, summarize_evidence

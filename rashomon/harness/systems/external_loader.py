@@ -11,6 +11,7 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator, ValidationError, create_model
 
+from rashomon.harness.checkers.text.client_advice import CLASS_ADVICE, ClientAdvice
 from rashomon.harness.errors import BadInput
 from rashomon.harness.in_runner import is_in_runner
 from rashomon.harness.sources import source_of
@@ -56,6 +57,14 @@ def load_external_system(name: str) -> type[ExternalSystem]:
         raise BadDescription(f"cannot read the system {name} ({error.strerror})") from error
     except BadInput as error:
         raise BadDescription(str(error)) from error
+
+
+def advice_for(system: str) -> ClientAdvice:
+    """Return the advice for the client of a system description, or that for a class if the file cannot be read."""
+    try:
+        return load_external_system(system).client_kind.advice
+    except BadDescription:
+        return CLASS_ADVICE
 
 
 def reject_ignored_keys(name: str) -> None:

@@ -14,9 +14,9 @@ from contextvars import ContextVar
 from pathlib import Path
 
 from rashomon.harness.checkers.run.liveness import REAL_TIME
+from rashomon.harness.diagnosis.log_lines import split_virtual_time
 from rashomon.harness.engine.phases import show_phase
 from rashomon.harness.errors import RashomonError, ServersDidNotStart
-from rashomon.harness.report.log_lines import split_virtual_time
 from rashomon.harness.runs.known_commands import remember_description
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.runs.real_time_checks import confirm_in_real_time, rule_out_delays, rule_out_failed_servers

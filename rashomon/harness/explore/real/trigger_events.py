@@ -20,9 +20,9 @@ from rashomon.faults.services import targets_of
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.engine.watched_triggers import contains
-from rashomon.harness.report.log_lines import readable
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.executables.clients import PROBE_KEY
+from rashomon.harness.systems.log_text import readable
 from rashomon.harness.workloads.client_process import Task, Wait
 from rashomon.secrets.redact import redact
 

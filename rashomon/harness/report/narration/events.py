@@ -13,11 +13,11 @@ from typing import Any
 
 from rashomon.harness.checkers.result import Finding, TracedMessage
 from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.harness.diagnosis.log_lines import LogLine
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.deliveries import CLIENT, Delivery, follow_messages, is_send_between_replicas
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.log_lines import LogLine
 from rashomon.harness.report.narration.narrator import REPLICA_PHRASES, Fields, Line, Narrator
 from rashomon.harness.report.narration.relevance import HEALING_STEPS, is_replica_event, without_start_logs
 from rashomon.harness.report.text import as_integer

@@ -10,9 +10,9 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from rashomon.harness.checkers.run.liveness import DIED
+from rashomon.harness.diagnosis.log_lines import LogLine, virtual_lines
 from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.report.log_lines import LogLine, virtual_lines
 from rashomon.harness.report.narration.events import StoryEvent, fault_events, log_event, operation_events, role_events
 from rashomon.harness.report.narration.narrator import Fields, Line, Narrator
 from rashomon.harness.spec.run import ScenarioSpec

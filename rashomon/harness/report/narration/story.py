@@ -22,11 +22,11 @@ from rashomon.harness.checkers.checker import CheckOptions, run_checker
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.scenario import ScenarioChecker
 from rashomon.harness.diagnosis.fault_timeline import replica_order
+from rashomon.harness.diagnosis.log_lines import read_log_lines, read_virtual_logs
 from rashomon.harness.history.deliveries import CLIENT
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES
 from rashomon.harness.history.responses import with_responses
-from rashomon.harness.report.log_lines import read_log_lines, read_virtual_logs
 from rashomon.harness.report.narration.events import (
     StoryEvent,
     fault_events,

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.report.log_lines import read_log_lines
+from rashomon.harness.diagnosis.log_lines import read_log_lines
 from tests.support.external_systems import results_of, skip_client_check
 from tests.support.manual import DOCS, example
 from tests.support.snapshots import wording

@@ -27,7 +27,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.campaign.locate import find_campaign
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.kinds import running_behind_proxies
-from rashomon.harness.report.log_lines import read_log_lines
+from rashomon.harness.diagnosis.log_lines import read_log_lines
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs.run import NoProgress, run

@@ -11,22 +11,16 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from rashomon.harness.diagnosis.log_lines import MAX_LOG_BYTES, LogLine, logs_with_times, timed_lines
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.log_lines import (
-    MAX_LOG_BYTES,
-    LogLine,
-    line_pattern,
-    logs_with_times,
-    readable,
-    timed_lines,
-)
-from rashomon.harness.report.text import as_sentences, plain_text
+from rashomon.harness.history.values import plain_text
 from rashomon.harness.run_result import LogWarning
 from rashomon.harness.systems.death import ANSI_COLOR
+from rashomon.harness.systems.log_text import line_pattern, readable
 
 _MAX_KINDS = 10
 _MAX_LINE_LENGTH = 200
@@ -99,24 +93,6 @@ def new_warnings(run: Path, faults: Sequence[RecordedInjection], first_success: 
             )
         )
     return warnings
-
-
-def warning_sentences(warnings: Iterable[LogWarning]) -> list[str]:
-    """Format each warning as a sentence: `n1, n2 logged 14 times, first at 3.2 s, after kill n3: peer is unreachable`."""
-    sentences = []
-    for kind in warnings:
-        count, faults = kind.count, as_sentences(kind.faults)
-        times = "once" if count == 1 else f"{count:,} times"
-        if kind.may_be_more:
-            times += " or more"
-        if count != 1:
-            times += ", first"
-        after = f"after {' and '.join(faults)}" if faults else "before any fault"
-        sentences.append(
-            f"{', '.join(as_sentences(kind.replicas))} logged {times} at "
-            f"{kind.first_seconds:.1f} s, {after}: {plain_text(kind.text)}"
-        )
-    return sentences
 
 
 def describe_stall_from_logs(run: Path, replicas: Collection[str], last_success: int) -> str | None:

@@ -19,13 +19,10 @@ from pathlib import Path
 
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.text import as_integer
-from rashomon.harness.systems.log_text import line_pattern as line_pattern
-from rashomon.harness.systems.log_text import readable as readable
+from rashomon.harness.history.values import as_integer
+from rashomon.harness.systems.log_text import line_pattern, readable
 
 MAX_LINES = 400
-_MAX_EXPANDED_LINES = 60
-_MIN_COLLAPSED_LINES = 3
 MAX_LOG_BYTES = 4_000_000
 """The maximum number of bytes that are read from each replica's log. The rest is ignored."""
 _SOON_NS = 3_000_000_000
@@ -58,44 +55,6 @@ class LogLines:
     """The replicas whose logs are too long to be read completely."""
     all_lines: list[LogLine] = field(default_factory=list)
     """Every line that was read, with those of each replica in their order."""
-
-
-@dataclass(frozen=True)
-class Entry:
-    """One entry in a report's chronological log: a fault, a finding, a log line, or a collapsed group of log lines."""
-
-    kind: str
-    """The type of entry: `fault`, `finding` or `log`."""
-    time: int
-    text: str
-    replica: str = ""
-    folded: tuple[LogLine, ...] = ()
-
-
-def merge_with_events(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
-    """Merge log lines with faults and findings in time order.
-
-    Three or more consecutive lines of low priority are collapsed into one entry.
-    """
-    entries: list[Entry] = []
-    folded: list[LogLine] = []
-
-    def flush_folded() -> None:
-        if len(folded) >= _MIN_COLLAPSED_LINES:
-            entries.append(Entry("log", folded[0].time, "", folded=tuple(folded)))
-        else:
-            entries.extend(Entry("log", line.time, line.text, line.replica) for line in folded)
-        folded.clear()
-
-    items: list[Entry | LogLine] = [*events, *lines]  # at equal times, events come before log lines
-    for item in sorted(items, key=lambda item: item.time):
-        if isinstance(item, LogLine) and item.rank >= _MAX_EXPANDED_LINES:
-            folded.append(item)
-            continue
-        flush_folded()
-        entries.append(item if isinstance(item, Entry) else Entry("log", item.time, item.text, item.replica))
-    flush_folded()
-    return entries
 
 
 def read_log_lines(
