@@ -6,13 +6,14 @@ from dataclasses import replace
 
 import pytest
 
+from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.run.calls import read_calls
+from rashomon.harness.checkers.run.downtime import takeover_times
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.engine.scenario import planned_injections
-from rashomon.harness.explore.real.outcomes import measure_failovers
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.stages import single_stages
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.operations import pair_events
 from tests.harness.explore.test_real_search import (  # noqa: F401
     POSSIBLE_PATTERNS,
     VALID,
@@ -162,7 +163,7 @@ def test_only_a_write_to_another_replica_during_the_outage_is_a_failover(targets
     run.send("write", "a", 2, replica="n3", outcome="info")
     run.heal()
     run.send("write", "a", 3, replica="n2")
-    failovers = measure_failovers(find_injections(run.events), pair_events(run.events).operations, ALL, [])
+    failovers = takeover_times(find_injections(run.events), list(read_calls(run.events, CheckOptions())), ALL, [])
     assert [seconds is not None for seconds in failovers] == are_seen
 
 
@@ -175,7 +176,7 @@ def test_a_write_that_was_redirected_to_the_isolated_leader_is_no_failover(leade
     fault = replace(find_injections(run.events)[0], roles={"n1": "leader"})
     statuses = [{"time": fault.began + 1, "replica": replica, "role": "leader"} for replica in leaders]
     statuses.append({"time": fault.healing_at + 1, "replica": "n3", "role": "leader"})
-    (seconds,) = measure_failovers([fault], pair_events(run.events).operations, ALL, statuses)
+    (seconds,) = takeover_times([fault], list(read_calls(run.events, CheckOptions())), ALL, statuses)
     assert (seconds is None) == is_lacking
 
 

@@ -8,14 +8,15 @@ The statistics look like this::
      "progress": [{"number": 3, "fault": "kill", "from": 11.1, "to": 14.1, "busy_seconds": 3.0, "succeeded": 12,
                    "per_second": 4.0}],
      "failover_seconds": 1.14, "failover": "1.140 s after kill #3 of n1 (leader)",
-     "failovers": [{"number": 3, "fault": "kill", "at": 11.1, "seconds": 1.14, "ended": true}]}
+     "failovers": [{"number": 3, "fault": "kill", "at": 11.1, "seconds": 1.14, "ended": true, "replica": "n2"}]}
 
 Times are seconds since the start of the run. `recoveries` gives the time from the healing of each fault to the next
 success, or null if there was none. `progress` gives the number of successes while each fault was active, and how long
 clients had pending operations during that time.
 
-`failovers` gives the time from each verified fault to the return of the first successful write that was called after it.
-In an external system, a replica that was cut off cannot end that time if another replica takes over during the fault.
+`failovers` gives the time from each verified fault to the return of the first successful write that was called after it,
+and the replica that got this write. In an external system, a replica that was cut off cannot end that time if another
+replica takes over during the fault.
 If no write succeeded, `ended` is false and the time is a lower bound. `failover_seconds` is the longest of these times.
 A scenario has no failover time, because its script decides when the next write is sent.
 
@@ -29,7 +30,6 @@ the service is available::
 
 from __future__ import annotations
 
-import math
 from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Any
@@ -37,18 +37,16 @@ from typing import Any
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.calls import read_calls
-from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.checkers.run.downtime import (
     PAUSE_NS,
     CallIndex,
     Span,
-    calls_around_faults,
     covered,
     describe_fault,
     end_of_measurement,
+    measure_failovers,
     merge,
 )
-from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.text import list_first
@@ -70,7 +68,7 @@ class Availability(Checker):
         statistics = measure(history, options)
         if statistics is None:
             return CheckResult(self.name, "unknown", "there is nothing to measure: no client sent an operation")
-        statistics |= _measure_failovers(history, options)
+        statistics |= _failover_statistics(history, options)
         return CheckResult(self.name, "valid", _sentence(statistics), statistics=statistics)
 
 
@@ -111,26 +109,20 @@ def measure(history: Sequence[Event], options: CheckOptions | None = None) -> di
     }
 
 
-def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[str, Any]:
+def _failover_statistics(history: Sequence[Event], options: CheckOptions) -> dict[str, Any]:
     """Return the statistics about failovers. They are empty unless a workload wrote after a verified fault."""
     faults = [injection for injection in find_injections(history) if injection.proof == "verified"]
-    if not faults or options.scenario is not None:
-        return {}
-    index = CallIndex(calls_around_faults(history, options, faults), writes=True)
-    index_by_number = _indexes_of_takeovers(history, options, faults)
-    failovers = [
-        (fault, failover) for fault in faults if (failover := index_by_number.get(fault.number, index).failover(fault))
-    ]
+    failovers = measure_failovers(history, options, faults) if faults and options.scenario is None else []
     if not failovers:
         return {}
-    fault, longest = max(failovers, key=lambda pair: pair[1].length)
+    fault, longest, index = max(failovers, key=lambda failover: failover[1].length)
     relation = " after" if fault.completed_at is None else ", the longest outage during"
     text = f"{_seconds(longest.length):.3f} s{relation} {describe_fault(fault)}"
     if overlapping := [other for other in faults if other is not fault and longest.begin <= other.began < longest.end]:
         text += f", followed by {list_first(list(map(describe_fault, overlapping)), 1)}"
     if longest.success is None:
         text = f"at least {text}, because no later write succeeded"
-    elif longest.length - index_by_number.get(fault.number, index).proved(longest) >= PAUSE_NS:
+    elif longest.length - index.proved(longest) >= PAUSE_NS:
         text = f"at most {text}, with too few writes for a precise time"
     return {
         "failover_seconds": _seconds(longest.length),
@@ -142,27 +134,11 @@ def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[
                 "at": _seconds(failover.begin),
                 "seconds": _seconds(failover.length),
                 "ended": failover.success is not None,
+                "replica": failover.success.replica if failover.success else None,
             }
-            for fault, failover in failovers
+            for fault, failover, _ in failovers
         ],
     }
-
-
-def _indexes_of_takeovers(
-    history: Sequence[Event], options: CheckOptions, faults: Sequence[RecordedInjection]
-) -> dict[int, CallIndex]:
-    """Return the writes to the other replicas for each partition during which one of them succeeded, by its number."""
-    partitions = [fault for fault in faults if fault.links and recorded_fault_traits(fault.fault).outage_phrase]
-    if not (partitions and possible_leaders(history)):
-        return {}
-    calls = list(read_calls(history, options))
-    indexes = {}
-    for fault in partitions:
-        index = CallIndex([call for call in calls if call.replica not in fault.targets], writes=True)
-        failover = index.failover(fault)
-        if failover and failover.success and failover.success.called < (fault.healing_at or math.inf):
-            indexes[fault.number] = index
-    return indexes
 
 
 def _recovery(injection: RecordedInjection, healed_at: int, successes: Sequence[int]) -> dict[str, Any]:

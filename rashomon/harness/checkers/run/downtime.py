@@ -10,6 +10,10 @@ demonstrably got no service::
     proved       |--------------------|            |---|
 
 A limit is met if `length` is within it, and broken if `proved` exceeds it. In between, clients sent too little to tell.
+
+Every failover time comes from this module. `CallIndex.failover` is the wait for a success at any replica, which the limits
+under `require` bound. `takeover` is the same wait without the replicas that the fault has hit. `measure_failovers` chooses
+between the two for the statistics of a run and for the analysis of a search.
 """
 
 from __future__ import annotations
@@ -23,6 +27,8 @@ from typing import TypeVar
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.run.calls import ClientCall, read_calls
+from rashomon.harness.checkers.run.client_observations import possible_leaders
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.faults import RecordedInjection
 
@@ -181,6 +187,62 @@ class CallIndex:
         return min(times, default=math.inf)
 
 
+def takeover(fault: RecordedInjection, calls: Sequence[ClientCall], statuses: Iterable[Event] = ()) -> Downtime | None:
+    """Return the wait until a replica that a fault has spared acknowledged a write. None unless one did during the fault.
+
+    If `statuses` show that only the targets had their role, the other replicas have merely redirected their clients:
+
+        n1 (leader) is cut off;  n2 acknowledges a write;  n1 is still the only replica that reports `leader`
+    """
+    until = fault.healing_at or math.inf
+    holders = {
+        status["replica"]
+        for status in statuses
+        if status.get("role") in fault.roles.values() and fault.began < status["time"] < until
+    }
+    if holders and holders <= set(fault.targets):
+        return None
+    wait = _without_targets(fault, calls).failover(fault)
+    return wait if wait and wait.success and wait.end < until else None
+
+
+def takeover_times(
+    faults: Sequence[RecordedInjection], calls: Sequence[ClientCall], members: Sequence[str], statuses: Iterable[Event]
+) -> list[float | None]:
+    """Return the seconds until the takeover for each outage of some members, or None where there was no takeover."""
+    waits = (
+        takeover(fault, calls, statuses)
+        for fault in faults
+        if fault.had_effect and recorded_fault_traits(fault.fault).outage_phrase
+        if set() < set(fault.targets) < set(members)
+    )
+    return [None if wait is None else round(wait.length / 1e9, 3) for wait in waits]
+
+
+def measure_failovers(
+    history: Sequence[Event], options: CheckOptions, faults: Sequence[RecordedInjection]
+) -> list[tuple[RecordedInjection, Downtime, CallIndex]]:
+    """Return each fault after which a client tried to write, its failover, and the calls that have measured it.
+
+    The leader of an external system may acknowledge writes although it is cut off. Its failover is the takeover, if
+    there was one.
+    """
+    index = CallIndex(_calls_around_faults(history, options, faults), writes=True)
+    partitions = [fault for fault in faults if fault.links and recorded_fault_traits(fault.fault).outage_phrase]
+    calls = list(read_calls(history, options)) if partitions and possible_leaders(history) else []
+    failovers = []
+    for fault in faults:
+        if fault in partitions and (wait := takeover(fault, calls)):
+            failovers.append((fault, wait, _without_targets(fault, calls)))
+        elif wait := index.failover(fault):
+            failovers.append((fault, wait, index))
+    return failovers
+
+
+def _without_targets(fault: RecordedInjection, calls: Sequence[ClientCall]) -> CallIndex:
+    return CallIndex([call for call in calls if call.replica not in fault.targets], writes=True)
+
+
 def end_of_measurement(events: Iterable[Event], options: CheckOptions) -> float:
     """Return the time at which the simulator's liveness test began to kill replicas, or infinity if there was none."""
     if options.liveness_test_at_seconds is None:
@@ -189,7 +251,7 @@ def end_of_measurement(events: Iterable[Event], options: CheckOptions) -> float:
     return max([round(options.liveness_test_at_seconds * 1e9), *nemesis_times])
 
 
-def calls_around_faults(
+def _calls_around_faults(
     history: Sequence[Event], options: CheckOptions, faults: Sequence[RecordedInjection]
 ) -> list[ClientCall]:
     """Read only the calls between each fault and the next effective write, so that a long history is measured quickly."""

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
+from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.guarantees import LOSSES
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.run.calls import read_calls
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
+from rashomon.harness.checkers.run.downtime import takeover_times
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.diagnosis.damage import period_of_proof
 from rashomon.harness.diagnosis.explanation.request_steps import attribute_findings
@@ -25,12 +27,10 @@ from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
-from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.ballast import BallastRecord, is_ballast_key
-from rashomon.harness.history.events import Event, SavedHistory
-from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.flow_trials import FindingKey
-from rashomon.harness.history.operations import HistoryOperation, pair_events
+from rashomon.harness.history.operations import pair_events
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
@@ -113,7 +113,8 @@ def _with_measurements(
     first_fault = min((injection.begun_at for injection in result.injections), default=0)
     statuses_file = result.directory / "statuses.jsonl"
     statuses = SavedHistory(statuses_file) if statuses_file.exists() else ()
-    failovers = measure_failovers(result.injections, writes, case.initial_members, statuses)
+    calls = list(read_calls(history, check_options(case)))
+    failovers = takeover_times(result.injections, calls, case.initial_members, statuses)
     longest_failover = max((seconds for seconds in failovers if seconds is not None), default=None)
     return replace(
         outcome,
@@ -124,45 +125,6 @@ def _with_measurements(
         setup_seconds=result.seconds.setup or 0.0,
         coverage=outcome.coverage and measure_coverage(case, result.injections, writes),
     )
-
-
-def measure_failovers(
-    injections: Sequence[RecordedInjection],
-    writes: Sequence[HistoryOperation],
-    members: Sequence[str],
-    statuses: Iterable[Event],
-) -> list[float | None]:
-    """Return the seconds until another member took over the writes, for each outage of some members. None if none did.
-
-    `RunResult.failover_seconds` does not show that: it also ends with a write to the old leader, or after the healing.
-    """
-    return [
-        None if _have_targets_kept_roles(fault, statuses) else _seconds_until_takeover(fault, writes)
-        for fault in injections
-        if fault.had_effect and recorded_fault_traits(fault.fault).outage_phrase
-        if set() < set(fault.targets) < set(members)
-    ]
-
-
-def _seconds_until_takeover(fault: RecordedInjection, writes: Sequence[HistoryOperation]) -> float | None:
-    times = [
-        write.return_ns
-        for write in writes
-        if write.type == "ok" and write.replica not in fault.targets and write.return_ns is not None
-        if fault.began < write.call_ns and write.return_ns < (fault.healing_at or math.inf)
-    ]
-    return round((min(times) - fault.began) / 1e9, 3) if times else None
-
-
-def _have_targets_kept_roles(fault: RecordedInjection, statuses: Iterable[Event]) -> bool:
-    """Return whether no other replica reported the role of a target. The others may have redirected their clients to it."""
-    holders = {
-        status["replica"]
-        for status in statuses
-        if status.get("role") in fault.roles.values()
-        if fault.began < status["time"] < (fault.healing_at or math.inf)
-    }
-    return bool(holders) and holders <= set(fault.targets)
 
 
 def _injections_behind(damage: Damage, result: RunResult) -> list[int]:
