@@ -35,8 +35,8 @@ from rashomon.cli.output.real_coverage import (
 )
 from rashomon.cli.output.real_findings import FindingPrinter, describe_trial, repeat_command
 from rashomon.cli.output.real_progress import describe_failures
+from rashomon.cli.output.real_runs import SearchPrinter
 from rashomon.cli.output.terminal import console, print_indented, print_plain
-from rashomon.cli.real_runs import SearchRunner
 from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.requirements import check_requirements
@@ -48,6 +48,7 @@ from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.estimate import predict_trials
 from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, start_search
+from rashomon.harness.explore.real.runner import SearchRunner
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, make_subjects
 from rashomon.harness.explore.real.trials import Trial
@@ -117,10 +118,15 @@ def explore_real(
             printer = FindingPrinter(out, search, directory, campaign)
             failures = 0
             try:
+                display = SearchPrinter(out, search, printer, interrupt)
                 runner = SearchRunner(
-                    out, search, budget, directory, printer, results, interrupt, client_bugs, jobs, remote, preliminary
+                    display, search, budget, directory, results, interrupt, client_bugs, jobs, remote, preliminary
                 )
-                failures = runner.run()
+                if failures := runner.run():
+                    out.print(
+                        f"[bold red]{describe_failures(failures)}[/]: fix that first. If the system is a single server, "
+                        "use a campaign with `replicas: 1`."
+                    )
             finally:
                 outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)
                 fields.update(_json_fields(search), campaign=first.campaign, verdict=outcome.verdict)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import os
 import signal
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -16,6 +15,7 @@ import click
 
 from rashomon.harness.database_url import mentions_database_url
 from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.capacity import usable_cores
 
 if TYPE_CHECKING:
     from rashomon.harness.explore.executor import RemoteExecutor
@@ -191,13 +191,6 @@ def loading_campaign(campaign: Path, results: Path, dry_run: bool) -> Iterator[N
 
             record_load_error(campaign, results, error)
         raise
-
-
-def usable_cores() -> int:
-    """Return the number of processor cores that this process may use."""
-    if hasattr(os, "sched_getaffinity"):  # unavailable on macOS and Windows
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
 
 
 @contextmanager

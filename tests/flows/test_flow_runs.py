@@ -8,12 +8,12 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from rashomon.cli import real_runs
 from rashomon.cli.explore import explore_command
 from rashomon.flows.search_runs import unfinished_recording
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND
+from rashomon.harness.explore.real import runner
 from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import FlowFinding, RunOutcome, UnfinishedFlow
@@ -85,8 +85,8 @@ def test_a_resumed_search_runs_its_earlier_flows_last_and_keeps_the_numbers_of_f
 @pytest.mark.smoke
 def test_earlier_runs_alone_never_pass_an_invocation(campaign, monkeypatch):
     outcomes = iter([VALID, RunOutcome("failed", "no cluster", "run")])
-    monkeypatch.setattr(real_runs.SystemFileUse, "_watch", lambda *arguments: None)
-    monkeypatch.setattr(real_runs.SearchRunner, "_execute", lambda *arguments, is_alone: next(outcomes))
+    monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(runner.SearchRunner, "_execute", lambda *arguments, is_alone: next(outcomes))
     arguments = [str(campaign), "--results", str(campaign.parent / "results"), "--minutes", "1e-9"]
     assert [CliRunner().invoke(explore_command, arguments).exit_code for _ in range(2)] == [0, 4]
 

@@ -10,13 +10,14 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from rashomon.cli import explore_real, real_runs
+from rashomon.cli import explore_real
 from rashomon.cli.main import main
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.clusters.tracing.used_files import UsedFiles
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import RemoteCallFailed, WorkersLost
+from rashomon.harness.explore.real import runner
 from rashomon.harness.explore.real.execution import RunReport
 from rashomon.harness.explore.real.remote import RemoteSystem
 from rashomon.harness.explore.real.search import Search
@@ -32,7 +33,7 @@ PROVED = replace(LOST, order_anomalies=["lost write"])
 
 @pytest.fixture
 def private_files(monkeypatch):
-    monkeypatch.setattr(real_runs.SystemFileUse, "may_share_files", lambda *arguments: False)
+    monkeypatch.setattr(runner.SystemFileUse, "may_share_files", lambda *arguments: False)
 
 
 @pytest.mark.usefixtures("private_files")
@@ -64,8 +65,8 @@ def test_what_load_could_explain_counts_only_if_it_recurs_alone(
 
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
     monkeypatch.setattr(Capacity, "has_room", lambda self: True)
-    monkeypatch.setattr(real_runs.SystemFileUse, "_watch", lambda *arguments: None)
-    monkeypatch.setattr(real_runs.SearchRunner, "_execute", execute)
+    monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(runner.SearchRunner, "_execute", execute)
     arguments = [
         str(describe(tmp_path)),
         "--jobs",
@@ -93,10 +94,8 @@ def test_a_replica_that_writes_outside_its_directory_gets_one_cluster_at_a_time(
 ):
     alone = []
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
-    monkeypatch.setattr(
-        real_runs.SystemFileUse, "_used_files", lambda *arguments: UsedFiles(written={tmp_path / written})
-    )
-    monkeypatch.setattr(real_runs.SearchRunner, "_execute", lambda _, trial, is_alone: alone.append(is_alone) or VALID)
+    monkeypatch.setattr(runner.SystemFileUse, "_used_files", lambda *arguments: UsedFiles(written={tmp_path / written}))
+    monkeypatch.setattr(runner.SearchRunner, "_execute", lambda _, trial, is_alone: alone.append(is_alone) or VALID)
     arguments = [str(describe(tmp_path)), "--runs", "3", "--results", str(tmp_path / "results")]
     result = CliRunner().invoke(main, ["explore", *arguments])
     assert alone == [True, is_shared, is_shared]
@@ -176,10 +175,10 @@ def test_a_workload_keeps_its_own_readers_if_too_few_clients_are_stated(tmp_path
 def explore_with_workers(tmp_path, monkeypatch, execute_in_worker, runs):
     """Return the JSON document of a search in which each run without other clusters is valid."""
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
-    monkeypatch.setattr(real_runs.LocalMachine, "has_room", lambda self, running: running < 2)
-    monkeypatch.setattr(real_runs.SystemFileUse, "_watch", lambda *arguments: None)
-    monkeypatch.setattr(real_runs, "execute", lambda *arguments: VALID)
-    monkeypatch.setattr(real_runs.LocalMachine, "execute", lambda self, *arguments: execute_in_worker(*arguments))
+    monkeypatch.setattr(runner.LocalMachine, "has_room", lambda self, running: running < 2)
+    monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(runner, "execute", lambda *arguments: VALID)
+    monkeypatch.setattr(runner.LocalMachine, "execute", lambda self, *arguments: execute_in_worker(*arguments))
     arguments = [str(describe(tmp_path)), "--jobs=2", f"--runs={runs}", "--json", f"--results={tmp_path / 'results'}"]
     return json.loads(CliRunner().invoke(main, ["explore", *arguments]).stdout)
 

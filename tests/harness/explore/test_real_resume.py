@@ -11,8 +11,9 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
-from rashomon.cli import explore_real, real_runs
+from rashomon.cli import explore_real
 from rashomon.cli.main import main
+from rashomon.harness.explore.real import runner
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import Version
@@ -34,12 +35,12 @@ def explore(tmp_path, monkeypatch):
     describe(Path())
     Path("plan.yaml").write_text(CAMPAIGN % "kill: {power: false}")
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
-    monkeypatch.setattr(real_runs.SystemFileUse, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
 
     def invoke(outcome, *arguments):
         trials = []
         monkeypatch.setattr(
-            real_runs.SearchRunner, "_execute", lambda self, trial, is_alone: trials.append(trial) or outcome
+            runner.SearchRunner, "_execute", lambda self, trial, is_alone: trials.append(trial) or outcome
         )
         result = CliRunner().invoke(main, ["explore", "plan.yaml", "--runs", "1", "--json", *arguments])
         return trials, json.loads(result.stdout), result.stderr

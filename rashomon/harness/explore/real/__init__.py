@@ -5,7 +5,8 @@ carefully.
     trial = search.next_trial()          # a `RunChoice`, and the purpose of running it
     search.record(trial, outcome)
 
-One run passes through these modules. The first line of each module says what it does.
+`runner.py` is the loop that does this within a budget. One run passes through the following modules.
+The first line of each module says what it does.
 
     subject -> plan -> schedule -> execution -> outcomes -> search -> sightings -> grouping -> findings -> state
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager
 from contextvars import copy_context
@@ -15,33 +15,18 @@ from itertools import chain
 from pathlib import Path
 
 from pebble import ProcessExpired
-from rich.console import Console
-from rich.markup import escape
-from rich.text import Text
 
-from rashomon.cli.case import RunProgress
-from rashomon.cli.options import usable_cores
-from rashomon.cli.output.real_findings import FindingPrinter, describe_trial
-from rashomon.cli.output.real_progress import (
-    describe_failures,
-    describe_new_plan,
-    diagnosis_of,
-    print_acceptance,
-    print_early_violation,
-    print_estimate,
-    print_outcome,
-    result_of,
-)
-from rashomon.cli.output.terminal import LiveDisplay, print_indented
-from rashomon.cli.real_files import SystemFileUse
-from rashomon.cli.real_machines import ClusterMachines, LocalMachine, RemoteMachines
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.capacity import Capacity
+from rashomon.harness.explore.capacity import Capacity, usable_cores
 from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
+from rashomon.harness.explore.real.display import SearchDisplay
 from rashomon.harness.explore.real.execution import RunRequest, execute
+from rashomon.harness.explore.real.file_use import SystemFileUse
 from rashomon.harness.explore.real.findings import known_damage
+from rashomon.harness.explore.real.machines import ClusterMachines, LocalMachine, RemoteMachines
 from rashomon.harness.explore.real.outcomes import after_announcement, crash_in_value_test, discount_own_clients
 from rashomon.harness.explore.real.pattern_search import with_verdict
 from rashomon.harness.explore.real.preliminary import SLOW_START_SECONDS, PreliminaryCluster
@@ -51,6 +36,7 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.worker_processes import WorkerProcesses
+from rashomon.harness.extensions import FLOWS_EXTENSION, load_part
 from rashomon.harness.runs.directories import make_results_directory, make_run_directory
 
 _MAX_CONSECUTIVE_FAILURES = 3
@@ -66,28 +52,14 @@ _SHARE_FOR_RECORDED_TRIALS = 0.96
 """A recording often needs all the time. The rest is for checking its many trials, so that the verdict is not late."""
 
 
-class _WatchedProgress(RunProgress):
-    """The progress of a run whose first violation is printed at once. It is a `ViolationDisplay`."""
-
-    def __init__(
-        self, out: Console, seconds: float, interrupt: threading.Event, show: Callable[[CheckResult], None]
-    ) -> None:
-        super().__init__(out, seconds, interrupt)
-        self._show = show
-
-    def violation(self, result: CheckResult) -> None:
-        self._show(result)
-
-
 @dataclass
 class SearchRunner:
-    """Executes the runs of one invocation, and saves and prints their outcomes."""
+    """Executes the runs of one invocation, and saves and shows their outcomes."""
 
-    out: Console
+    display: SearchDisplay
     search: Search
     budget: ExplorationBudget
     directory: Path
-    printer: FindingPrinter
     results: Path
     interrupt: threading.Event
     client_bugs: Mapping[str, str]
@@ -103,14 +75,9 @@ class SearchRunner:
         self._seconds_before = self.search.state.seconds
         self._new_runs = 0
         self._failures = 0
-        self._has_printed_finding = False
-        self._diagnosis_by_number = {
-            number: diagnosis_of(finding, result_of(finding))
-            for number, finding in enumerate(self.search.state.findings)
-        }
         self._interrupted: list[Trial] = []
         self._files = SystemFileUse(
-            self.out,
+            self.display,
             self.search,
             self.results,
             self.interrupt,
@@ -123,7 +90,7 @@ class SearchRunner:
         if self.remote:
             self._machines = RemoteMachines(self.remote, self._files)
         self._worker_error: Exception | None = None
-        self._output_lock = threading.Lock()
+        self._lock = threading.Lock()  # guards the search and the display
         self._cancel_checks = threading.Event()
 
     def run(self) -> int:
@@ -144,7 +111,7 @@ class SearchRunner:
                     self._files.allows_other_clusters(trial)
                 self._files.note_loaded_files(trial)
                 self.preliminary.close()
-                self._machines.prepare(trial, Caller(self.out.print, self.interrupt, cancel_checks=self.interrupt))
+                self._machines.prepare(trial, Caller(self.display.notice, self.interrupt, cancel_checks=self.interrupt))
                 is_shared = self._wants_other_clusters(trial) and self._files.allows_other_clusters(trial)
                 self._began += time.monotonic() - began  # a watched run does not count toward the budget
                 if is_shared:
@@ -156,13 +123,8 @@ class SearchRunner:
         save_state(self.directory, state, self.search.subjects)
         if self._worker_error and not self.interrupt.is_set():
             raise self._worker_error
-        if self._failures >= _MAX_CONSECUTIVE_FAILURES or (0 < self._failures == self._new_runs < len(state.runs)):
-            self.out.print(
-                f"[bold red]{describe_failures(self._failures)}[/]: fix that first. If the system is a single server, use "
-                "a campaign with `replicas: 1`."
-            )
-            return self._failures
-        return 0
+        have_all_failed = self._failures == self._new_runs < len(state.runs)
+        return self._failures if have_all_failed or self._failures >= _MAX_CONSECUTIVE_FAILURES else 0
 
     def _run_preliminary_tests(self) -> None:
         """Try the further workloads and the values on the cluster of the client's check, if that saves a slow start."""
@@ -220,7 +182,7 @@ class SearchRunner:
         return trial.may_share_machine and self._capacity.limit > 1 and self._new_runs > 0 and has_more_runs
 
     def _run_alone(self, trial: Trial) -> None:
-        self._print_title(trial)
+        self.display.title(trial)
         self._capacity.add_cluster()
         outcome = self._execute(trial, is_alone=True)
         self._capacity.remove_cluster()
@@ -234,12 +196,11 @@ class SearchRunner:
         """Start runs whenever the machine has room, until the search asks for a run that needs the machine for itself."""
         running: dict[Future[RunOutcome], Trial] = {}
         overlapping: set[Future[RunOutcome]] = set()
-
-        def view() -> Text:
-            lines = [f"  running: {describe_trial(self.search, trial)}" for trial in list(running.values())]
-            return Text("\n".join(lines), style="dim", no_wrap=True, overflow="ellipsis")
-
-        with LiveDisplay(self.out, view), ThreadPoolExecutor(_MAX_THREADS) as pool, self._cancelling_checks():
+        with (
+            self.display.running(running.values()),
+            ThreadPoolExecutor(_MAX_THREADS) as pool,
+            self._cancelling_checks(),
+        ):
             may_start = True
             while running or may_start:
                 if may_start and self._machines.has_room(len(running)):
@@ -273,10 +234,10 @@ class SearchRunner:
             self._fail_later(error)
             self._interrupted.append(trial)
             return
-        with self._output_lock:
+        with self._lock:
             if has_overlapped:
                 outcome = self.search.confirmations.discount(trial, outcome, self._files.may_share_files(trial))
-            self._print_title(trial)
+            self.display.title(trial)
             self._finish(trial, outcome)
 
     def _fail_later(self, error: Exception) -> None:
@@ -291,36 +252,36 @@ class SearchRunner:
         elif not self.interrupt.is_set():
             self.search.record(trial, outcome)
             save_state(self.directory, self.search.state, self.search.subjects)
-            print_acceptance(self.out, outcome)
+            self.display.acceptance(outcome)
             if crash := crash_in_value_test(outcome):
-                self._print_title(with_verdict(trial))
+                self.display.title(with_verdict(trial))
                 self._record(with_verdict(trial), crash)
 
-    def _print_title(self, trial: Trial) -> None:
-        if trial.purpose == "values":
-            self.out.print(f"[bold]values[/]  which kinds a healthy cluster accepts ({escape(trial.words)})")
-            return
-        if self._has_printed_finding:
-            self.out.print()
-        number = len(self.search.state.runs) + 1
-        print_indented(self.out, f"[bold]run {number}[/]  {escape(describe_trial(self.search, trial))}", "  ")
-
     def _execute(self, trial: Trial, is_alone: bool) -> RunOutcome:
-        with self._output_lock:
+        with self._lock:
             request = self._request(trial)
         seconds = request.case.duration_seconds
         if trial.purpose == "flow":
             request, seconds = self._with_deadline(request)
         announced = threading.Event()
-        with self._progress(request, seconds, is_alone, announced) as progress:
+
+        def show(result: CheckResult) -> None:
+            announced.set()
+            with self._lock:
+                self.display.early_violation(trial, result, is_alone)
+
+        with self.display.progress(trial, seconds, is_alone, show if request.shows_violation else None) as progress:
             if is_alone:
-                printed = self.printer.early.sentence_by_key
-                outcome = execute(request, progress, self.interrupt, self._cancel_checks, printed)
+                outcome = execute(
+                    request, progress, self.interrupt, self._cancel_checks, self.display.announced_findings
+                )
             else:
                 outcome = self._execute_in_worker(request, progress, announced)
         return replace(after_announcement(outcome), was_announced=is_alone) if announced.is_set() else outcome
 
-    def _execute_in_worker(self, request: RunRequest, progress: RunProgress, announced: threading.Event) -> RunOutcome:
+    def _execute_in_worker(
+        self, request: RunRequest, progress: ProgressDisplay, announced: threading.Event
+    ) -> RunOutcome:
         caller = Caller(lambda report: report.show(progress), self.interrupt, self._cancel_checks)
         try:
             return self._machines.execute(request, caller)
@@ -345,8 +306,6 @@ class SearchRunner:
 
     def _with_deadline(self, request: RunRequest) -> tuple[RunRequest, float]:
         """Give the run of a flow its share of the time. Return the request, and the seconds that it may take."""
-        from rashomon.flows.phases import FlowPhases  # needed only by a search of flows
-
         trial = request.trial
         flows = sum(other.settled is None for other in self.search.races.trials())
         runs_left = (self.budget.runs or math.inf) - self._new_runs
@@ -355,7 +314,7 @@ class SearchRunner:
         if self.budget.minutes and self.search.subjects[trial.subject].is_recording(request.case.workload.options):
             overtime = _OVERTIME_SHARE * max(0.0, self._seconds_left - share_seconds)
         phases = partial(
-            FlowPhases,
+            load_part(FLOWS_EXTENSION.phases),
             deadline=time.monotonic() + share_seconds,
             settled=trial.settled or (),
             progress_by_pair=trial.progress_by_pair,
@@ -363,28 +322,10 @@ class SearchRunner:
         )
         return replace(request, make_phases=phases), min(request.case.duration_seconds, share_seconds + overtime)
 
-    def _progress(self, request: RunRequest, seconds: float, is_alone: bool, announced: threading.Event) -> RunProgress:
-        trial = request.trial
-        out = self.out if is_alone else Console(quiet=True, force_terminal=False)
-        if not request.shows_violation:
-            return RunProgress(out, seconds, self.interrupt, announce=partial(self.printer.announce, trial.subject))
-
-        def show(result: CheckResult) -> None:
-            announced.set()
-            with self._output_lock:
-                known = {name for finding in self.search.state.findings for name in finding.anomalies}
-                if not is_alone:
-                    if all(finding.anomaly in known for finding in result.findings):
-                        return
-                    print_indented(self.out, f"[bold]running[/]  {escape(describe_trial(self.search, trial))}", "  ")
-                print_early_violation(self.out, result)
-
-        return _WatchedProgress(out, seconds, self.interrupt, show)
-
     def _record(self, trial: Trial, outcome: RunOutcome) -> None:
         has_evidence = outcome.verdict == "violation" or outcome.doubted or outcome.failed_after_violation
         if self.interrupt.is_set() and not has_evidence:
-            self.out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
+            self.display.interruption()
             self._interrupted.append(trial)
             return
         search = self.search
@@ -395,16 +336,9 @@ class SearchRunner:
         search.record(trial, outcome)
         search.state.seconds = round(self._seconds_before + time.monotonic() - self._began, 3)
         save_state(self.directory, search.state, self.search.subjects)
-        print_outcome(self.out, search.state, trial, outcome, self._diagnosis_by_number)
-        if (fewer := plan.learned.max_clients) != max_clients:
-            self.out.print(f"    The load was too high, so later runs have at most {fewer} clients.")
-        if trial.purpose == "flow":
-            self.printer.finish_flow(trial, outcome)
-        self._has_printed_finding = bool(outcome.flow_findings)
-        if search.plans[trial.subject].pattern_names != plan.pattern_names:
-            print_indented(self.out, f"  {escape(describe_new_plan(search.plans[trial.subject]))}", "    ")
+        self.display.outcome(trial, outcome, plan, max_clients)
         if self._new_runs == _RUNS_BEFORE_ESTIMATE and not any(search.races.trials()):  # a flow has no fixed length
             runs_left = self.budget.runs and self.budget.runs - self._new_runs
             minutes_left = self.budget.minutes and self._seconds_left / 60
             clusters = self._machines.expected_clusters()
-            print_estimate(self.out, search, ExplorationBudget(runs_left, minutes_left), clusters)
+            self.display.estimate(ExplorationBudget(runs_left, minutes_left), clusters)

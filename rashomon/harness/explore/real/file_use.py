@@ -6,14 +6,10 @@ import threading
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from rich.console import Console
-from rich.markup import escape
-
-from rashomon.cli.case import RunProgress
-from rashomon.cli.output.terminal import print_indented
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.clusters.tracing.used_files import UsedFiles
 from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.real.display import SearchDisplay
 from rashomon.harness.explore.real.loaded_files import (
     OBSERVED_SECONDS,
     directory_to_observe,
@@ -30,7 +26,7 @@ from rashomon.harness.explore.real.trials import Trial
 class SystemFileUse:
     """Executes at most one watched run for each system. If that run fails, the next invocation tries again."""
 
-    out: Console
+    display: SearchDisplay
     search: Search
     results: Path
     interrupt: threading.Event
@@ -50,7 +46,7 @@ class SystemFileUse:
         if used := self._used_files(trial):
             loaded[trial.subject] = select_loaded_files(used, here, self.results)
         elif problem := why_no_tracing():
-            self._remark(f"A change of the programs may go unnoticed: {problem}")
+            self.display.remark(f"A change of the programs may go unnoticed: {problem}")
 
     def allows_other_clusters(self, trial: Trial) -> bool:
         """Return whether the system of a run may have several clusters. No cluster may be running."""
@@ -87,10 +83,12 @@ class SystemFileUse:
             return True
         if (shared := self._shared_files(trial)) is not None:
             if shared:
-                self._remark(f"One cluster runs at a time, because a replica wrote outside its directory: {shared[0]}")
+                self.display.remark(
+                    f"One cluster runs at a time, because a replica wrote outside its directory: {shared[0]}"
+                )
             return not shared
         if not (self.is_trusted or self.interrupt.is_set()):
-            self._remark(
+            self.display.remark(
                 "One cluster runs at a time, because the files of the replicas could not be watched with strace. If they "
                 "stay in the replicas' directories, pass --jobs N."
             )
@@ -109,8 +107,5 @@ class SystemFileUse:
         return self._used_by_subject[trial.subject]
 
     def _watch(self, trial: Trial) -> UsedFiles | None:
-        with RunProgress(self.out, OBSERVED_SECONDS, self.interrupt) as progress:
+        with self.display.progress(trial, OBSERVED_SECONDS) as progress:
             return observe_files(self.search.plans[trial.subject], trial.choice, self.cluster, progress, self.interrupt)
-
-    def _remark(self, text: str) -> None:
-        print_indented(self.out, f"  [dim]{escape(text)}[/]", "  ")

@@ -5,10 +5,10 @@ from __future__ import annotations
 from functools import partial
 from typing import Protocol
 
-from rashomon.cli.real_files import SystemFileUse
 from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import Caller, RemoteExecutor
 from rashomon.harness.explore.real.execution import RunRequest, execute_in_worker
+from rashomon.harness.explore.real.file_use import SystemFileUse
 from rashomon.harness.explore.real.remote import RemoteSystem
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.worker_processes import WorkerProcesses

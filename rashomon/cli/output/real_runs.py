@@ -1,0 +1,119 @@
+"""Prints the runs of a search in real systems while they are executed."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Collection
+from functools import partial
+
+from rich.console import Console
+from rich.markup import escape
+from rich.text import Text
+
+from rashomon.cli.case import RunProgress
+from rashomon.cli.output.real_findings import FindingPrinter, describe_trial
+from rashomon.cli.output.real_progress import (
+    describe_new_plan,
+    diagnosis_of,
+    print_acceptance,
+    print_early_violation,
+    print_estimate,
+    print_outcome,
+    result_of,
+)
+from rashomon.cli.output.terminal import LiveDisplay, print_indented
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.explore.budget import ExplorationBudget
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+
+
+class _WatchedProgress(RunProgress):
+    """The progress of a run whose first violation is printed at once. It is a `ViolationDisplay`."""
+
+    def __init__(
+        self, out: Console, seconds: float, interrupt: threading.Event, show: Callable[[CheckResult], None]
+    ) -> None:
+        super().__init__(out, seconds, interrupt)
+        self._show = show
+
+    def violation(self, result: CheckResult) -> None:
+        self._show(result)
+
+
+class SearchPrinter:
+    """The `SearchDisplay` of a terminal."""
+
+    def __init__(self, out: Console, search: Search, findings: FindingPrinter, interrupt: threading.Event) -> None:
+        self.out = out
+        self.search = search
+        self.announced_findings = findings.early.sentence_by_key
+        self._findings = findings
+        self._interrupt = interrupt
+        self._has_printed_finding = False
+        self._diagnosis_by_number = {
+            number: diagnosis_of(finding, result_of(finding)) for number, finding in enumerate(search.state.findings)
+        }
+
+    def notice(self, text: str) -> None:
+        self.out.print(text)
+
+    def remark(self, text: str) -> None:
+        print_indented(self.out, f"  [dim]{escape(text)}[/]", "  ")
+
+    def title(self, trial: Trial) -> None:
+        if trial.purpose == "values":
+            self.out.print(f"[bold]values[/]  which kinds a healthy cluster accepts ({escape(trial.words)})")
+            return
+        if self._has_printed_finding:
+            self.out.print()
+        number = len(self.search.state.runs) + 1
+        print_indented(self.out, f"[bold]run {number}[/]  {escape(describe_trial(self.search, trial))}", "  ")
+
+    def progress(
+        self,
+        trial: Trial,
+        seconds: float,
+        is_alone: bool = True,
+        on_violation: Callable[[CheckResult], None] | None = None,
+    ) -> RunProgress:
+        out = self.out if is_alone else Console(quiet=True, force_terminal=False)
+        if on_violation:
+            return _WatchedProgress(out, seconds, self._interrupt, on_violation)
+        return RunProgress(out, seconds, self._interrupt, announce=partial(self._findings.announce, trial.subject))
+
+    def running(self, trials: Collection[Trial]) -> LiveDisplay:
+        def view() -> Text:
+            lines = [f"  running: {describe_trial(self.search, trial)}" for trial in list(trials)]
+            return Text("\n".join(lines), style="dim", no_wrap=True, overflow="ellipsis")
+
+        return LiveDisplay(self.out, view)
+
+    def early_violation(self, trial: Trial, result: CheckResult, is_alone: bool) -> None:
+        if not is_alone:
+            known = {name for finding in self.search.state.findings for name in finding.anomalies}
+            if all(finding.anomaly in known for finding in result.findings):
+                return
+            print_indented(self.out, f"[bold]running[/]  {escape(describe_trial(self.search, trial))}", "  ")
+        print_early_violation(self.out, result)
+
+    def acceptance(self, outcome: RunOutcome) -> None:
+        print_acceptance(self.out, outcome)
+
+    def interruption(self) -> None:
+        self.out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
+
+    def outcome(self, trial: Trial, outcome: RunOutcome, earlier_plan: Plan, earlier_max_clients: int | None) -> None:
+        print_outcome(self.out, self.search.state, trial, outcome, self._diagnosis_by_number)
+        if (fewer := earlier_plan.learned.max_clients) != earlier_max_clients:
+            self.out.print(f"    The load was too high, so later runs have at most {fewer} clients.")
+        if trial.purpose == "flow":
+            self._findings.finish_flow(trial, outcome)
+        self._has_printed_finding = bool(outcome.flow_findings)
+        plan = self.search.plans[trial.subject]
+        if plan.pattern_names != earlier_plan.pattern_names:
+            print_indented(self.out, f"  {escape(describe_new_plan(plan))}", "    ")
+
+    def estimate(self, budget_left: ExplorationBudget, clusters: float) -> None:
+        print_estimate(self.out, self.search, budget_left, clusters)
