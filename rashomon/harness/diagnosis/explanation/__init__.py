@@ -16,7 +16,6 @@ For real replicas, and servers in virtual time:
 
 - `recorded_findings.py` explains a finding, or says why its value cannot be followed.
 - `written_values.py` finds the write that a finding has missed, and `packets/` the messages with its value.
-- `replica_states.py` knows the leaders, pauses and restarts.
 - `write_path.py` knows who had the write when, and `value_path.py` describes that.
 - `stored_value.py` knows which files had the write at a kill.
 - `path_rules.py` tells the causes apart. `path_cause.py` lists their kinds.

@@ -138,7 +138,7 @@ class _DeletePath:
         )
 
     def _new_leader(self) -> PathCause | None:
-        takeovers = self.run.states.takeovers(self.missed.delete.call_ns, self._read_ns)
+        takeovers = self.run.timeline.takeovers(self.missed.delete.call_ns, self._read_ns)
         if not takeovers or not (outage := self._outage(leader := takeovers[-1].replica)):
             return None
         line = f"{leader} {outage} during the delete, and had become the leader by {seconds(takeovers[-1].noticed_ns)}."
@@ -146,7 +146,7 @@ class _DeletePath:
 
     def _sent_back(self) -> PathCause | None:
         """The value reached a replica again that had deleted it. With a leader, that may be an ordinary replay of its log."""
-        if self.run.states.has_roles:
+        if self.run.timeline.has_roles:
             return None
         for node in dict.fromkeys(filter(None, (self.deleter, self.source))):
             gone_ns = self._gone_since(node)
@@ -163,7 +163,7 @@ class _DeletePath:
     def _restarted(self) -> PathCause | None:
         if self.source is None or (gone_ns := self._gone_since(self.source)) is None:
             return None
-        if (stop := self.run.states.restart(self.source, gone_ns, self._read_ns)) is None:
+        if (stop := self.run.timeline.restart(self.source, gone_ns, self._read_ns)) is None:
             return None
         line = f"{self.source} {stop.verb} at {seconds(stop.time_ns)}."
         return PathCause(f"{self.source} had the deleted value again after it restarted", line)

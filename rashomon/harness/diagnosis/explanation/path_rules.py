@@ -60,18 +60,20 @@ def _unless_rolled_back(path: WritePath, restart: PathCause) -> PathCause:
 
     A replica that has acknowledged a write while it was cut off may give it up as soon as it reaches the others again.
     """
-    states = path.run.states
+    timeline = path.run.timeline
     partitions = cutting_off(path.value.traffic.faults, path.origin, path.peers, path.origin_ns, path.proved_ns)
     healed_ns = min((fault.healing_at or math.inf for fault in partitions), default=math.inf)
-    stops = [stop for node in path.since_by_holder if (stop := states.restart(node, path.origin_ns, path.read_end_ns))]
+    stops = [
+        stop for node in path.since_by_holder if (stop := timeline.restart(node, path.origin_ns, path.read_end_ns))
+    ]
     if not stops or healed_ns > path.read_end_ns or any(_has_discarded(path, stop) for stop in stops):
         return restart
     if any(read.call_ns > healed_ns + AFTEREFFECT_NS for read in path.earlier_reads):
         return restart
     stop_ns = min(stop.time_ns for stop in stops)
     phrase = f"{path.origin} acknowledged the write while it was cut off from the majority"
-    if states.has_roles:
-        takeovers = states.takeovers(partitions[0].begun_at, stop_ns)
+    if timeline.has_roles:
+        takeovers = timeline.takeovers(partitions[0].begun_at, stop_ns)
         is_deposed = any(other.replica != path.origin and other.noticed_ns <= stop_ns for other in takeovers)
         return PathCause(phrase, kind=TOO_FEW_COPIES) if is_deposed else restart
     if stop_ns < healed_ns:  # it had the write until the restart, but may also have kept it until the partition ended
@@ -104,14 +106,16 @@ def _only_restart_equal_replicas(path: WritePath) -> bool:
     """Return whether each fault stops all replicas, and none has a role. More copies of the write might be lost as well."""
     faults = faults_behind(path.value.traffic.faults, path.missed.write.call_ns, path.read_end_ns)
     return (
-        bool(faults) and not path.run.states.has_roles and all(stops_all(fault, path.run.replicas) for fault in faults)
+        bool(faults)
+        and not path.run.timeline.has_roles
+        and all(stops_all(fault, path.run.replicas) for fault in faults)
     )
 
 
 def _describe_successor(path: WritePath) -> str:
     """Return a clause if the origin got the write as a leader, but had been replaced before it acknowledged the write."""
-    since = path.run.states.leading_since(path.origin, path.origin_ns)
-    takeovers = [] if since is None else path.run.states.takeovers(since, path.proved_ns)
+    since = path.run.timeline.leading_since(path.origin, path.origin_ns)
+    takeovers = [] if since is None else path.run.timeline.takeovers(since, path.proved_ns)
     successors = [takeover.replica for takeover in takeovers if takeover.noticed_ns <= path.proved_ns]
     is_replaced = successors and successors[-1] != path.origin
     return f", and after {successors[-1]} had replaced it as the leader" if is_replaced else ""
@@ -119,7 +123,7 @@ def _describe_successor(path: WritePath) -> str:
 
 def _needed_more_copies(path: WritePath) -> bool:
     """Return whether the write still had too few copies when that mattered: at a takeover, at a stale read, or for good."""
-    is_origin_isolated = path.run.states.is_isolated(path.origin, path.peers, path.origin_ns, path.proved_ns)
+    is_origin_isolated = path.run.timeline.is_isolated(path.origin, path.peers, path.origin_ns, path.proved_ns)
     needed_ns = _END_NS if path.is_lost else path.read.call_ns
     copies = path.copies(path.takeover.earliest_ns if path.takeover else needed_ns)
     if len(copies) > 1 and path.is_majority(copies):
@@ -132,23 +136,23 @@ def _needed_more_copies(path: WritePath) -> bool:
     if path.is_lost:
         return path.is_source_known or not path.is_majority(copies)
     # A majority would not have included a reader that was cut off.
-    return is_origin_isolated or not path.run.states.is_isolated(
+    return is_origin_isolated or not path.run.timeline.is_isolated(
         path.source, path.peers, path.origin_ns, path.read.call_ns
     )
 
 
 def _may_be_deposed(path: WritePath) -> bool:
     """Return whether the origin may have given up the write to another leader, which would have kept a copy."""
-    states = path.run.states
-    if all(states.restart(node, path.origin_ns, path.read_end_ns) for node in path.peers):
+    timeline = path.run.timeline
+    if all(timeline.restart(node, path.origin_ns, path.read_end_ns) for node in path.peers):
         return False
-    takeovers = states.takeovers(path.missed.write.call_ns, path.read_end_ns)
-    return not states.has_roles or any(takeover.replica != path.origin for takeover in takeovers)
+    takeovers = timeline.takeovers(path.missed.write.call_ns, path.read_end_ns)
+    return not timeline.has_roles or any(takeover.replica != path.origin for takeover in takeovers)
 
 
 def _restarted(path: WritePath, last_ns: float) -> list[str]:
     """Return the nodes that got the write and then restarted, both by a time."""
-    return [node for node, since in path.holders(last_ns).items() if path.run.states.restart(node, since, last_ns)]
+    return [node for node, since in path.holders(last_ns).items() if path.run.timeline.restart(node, since, last_ns)]
 
 
 def _may_have_lost(path: WritePath, last_ns: float) -> list[str]:
@@ -223,8 +227,8 @@ def _missing_after_restarts(path: WritePath) -> PathCause | None:
         return None
     sent = (message.time_ns for message in path.value.messages if message.time_ns <= path.read_end_ns)
     seen_ns = max([path.origin_ns, *sent, *(read.call_ns for read in path.earlier_reads)])
-    states = path.run.states
-    stops = [stop for node in holders if (stop := states.restart(node, seen_ns, path.read_end_ns))]
+    timeline = path.run.timeline
+    stops = [stop for node in holders if (stop := timeline.restart(node, seen_ns, path.read_end_ns))]
     if len(stops) < len(holders):
         return None
     phrase = f"{name_replicas(keepers)} had received the write, and it was missing after"
@@ -235,24 +239,24 @@ def _missing_after_restarts(path: WritePath) -> PathCause | None:
 
 def _has_discarded(path: WritePath, stop: Stop) -> bool:
     """Return whether a power loss removed the write's value from the files of the node that it stopped."""
-    stored = StoredValue.at(path, path.run.states.fault_of(stop))
+    stored = StoredValue.at(path, path.run.timeline.fault_of(stop))
     return stored is not None and stored.is_discarded(stop.node)
 
 
 def _discarded(path: WritePath) -> PathCause | None:
     """No takeover was seen after the write, but the state of a replica that had missed it has prevailed."""
     source = path.source
-    states = path.run.states
+    timeline = path.run.timeline
     if not (path.is_source_known and path.lacks(source, path.read_end_ns)):
         return None
     if _is_lost_later(path):
         return None
-    if leaders := _describe_rival_leaders(path):
+    if leaders := path.run.timeline.describe_rivals((path.origin, source), path.proved_ns):
         return PathCause(f"{leaders}, and the write never reached {source}")
     holders = path.copies(path.proved_ns)
     if path.may_have_relayed and not path.run.replicates(path.origin):
         holders = [node for node in holders if node != path.origin]
-    if states.has_roles or source not in path.peers or 2 * len(holders) <= len(path.peers):
+    if timeline.has_roles or source not in path.peers or 2 * len(holders) <= len(path.peers):
         return None
     phrase = f"a majority had received the write, but the cluster continued from {source}'s state without it"
     if restarted := _restarted(path, path.read_end_ns):
@@ -260,16 +264,9 @@ def _discarded(path: WritePath) -> PathCause | None:
     return PathCause(phrase, _ADD_ROLES)
 
 
-def _describe_rival_leaders(path: WritePath) -> str:
-    """Return a clause if both the origin and the source claimed to lead when the write took effect."""
-    nodes = path.origin, path.source
-    are_leaders = all(path.run.states.leading_since(node, path.proved_ns) is not None for node in nodes)
-    return f"{name_replicas(nodes)} were both leaders" if are_leaders else ""
-
-
 def _is_lost_later(path: WritePath) -> bool:
     """Return whether the read may only have been stale, because a node with the write restarted after the read."""
-    return any(path.run.states.restart(node, path.read_end_ns, _END_NS) for node in path.holders(path.read_end_ns))
+    return any(path.run.timeline.restart(node, path.read_end_ns, _END_NS) for node in path.holders(path.read_end_ns))
 
 
 def _outdated_quorum(path: WritePath) -> PathCause | None:
@@ -301,7 +298,7 @@ def _not_received(path: WritePath) -> PathCause | None:
         return PathCause(f"{source} {action} {outage}", kind=NOT_RECEIVED)
     if path.lacks(source, path.read_end_ns):
         phrase = f"{source} {action if not path.heard else 'answered'} before the write had reached it"
-        if leaders := _describe_rival_leaders(path):
+        if leaders := path.run.timeline.describe_rivals((path.origin, source), path.proved_ns):
             phrase = f"{leaders}, and {phrase}"
         return PathCause(phrase, kind=NOT_RECEIVED)
     return (
@@ -327,7 +324,7 @@ def _after_receipt(path: WritePath) -> PathCause | None:
     """The source had received the write before the read."""
     source = path.source
     read_ns = path.read.call_ns
-    states = path.run.states
+    timeline = path.run.timeline
     if not path.is_source_known or source not in path.holders(read_ns - path.run.uncertainty_ns):
         return None
     holders = path.holders(read_ns)
@@ -335,7 +332,7 @@ def _after_receipt(path: WritePath) -> PathCause | None:
     own_reads = (read for read in path.earlier_reads if read.replica == source)
     shown = [read.call_ns for read in own_reads if read.f != "cas" and not path.run.receivers_of_key(read, source)]
     last_ns = max([holders[source], *arrivals, *shown])
-    if (stop := states.restart(source, last_ns, path.read_end_ns)) and not path.has_kept(source):
+    if (stop := timeline.restart(source, last_ns, path.read_end_ns)) and not path.has_kept(source):
         others = {node: holders[node] for node in path.keepers(read_ns) if node != source}
         phrase = f"{source} had received the write, restarted, and then lacked it"
         if _has_discarded(path, stop):
@@ -345,7 +342,7 @@ def _after_receipt(path: WritePath) -> PathCause | None:
         elif path.current_read and source == path.reader:
             phrase = f"{source} restarted, and temporarily answered from an older state"
         return PathCause(phrase, path.describe_stops(others), kind=RESTART)
-    pause = states.pause(source, holders[source], holders[source])
+    pause = timeline.pause(source, holders[source], holders[source])
     if pause and not path.is_lost and source != path.origin and read_ns <= (pause.ended or read_ns) + JUST_RESUMED_NS:
         line = f"{source} was paused when the write arrived ({pause.fault} #{pause.number}), and may not have read it."
         return PathCause(f"{source} answered from its own copy after it was paused", line)
@@ -358,7 +355,7 @@ def _after_receipt(path: WritePath) -> PathCause | None:
         return None
     if path.is_lost:
         # The source may not have applied the write before the others lost it.
-        if any(states.restart(node, holders[source], _END_NS) for node in holders):
+        if any(timeline.restart(node, holders[source], _END_NS) for node in holders):
             return None
         return PathCause(f"{source} had already received the write, but did not keep it")
     return PathCause(f"{source} had already received the write, but answered from an older state")
@@ -367,8 +364,8 @@ def _after_receipt(path: WritePath) -> PathCause | None:
 def _between_leaders(path: WritePath, arrival_ns: float) -> PathCause | None:
     """The origin and the source both claimed to lead. The write came from the former leader, or went to it."""
     source, origin = path.source, path.origin
-    source_since = path.run.states.leading_since(source, arrival_ns)
-    origin_since = path.run.states.leading_since(origin, path.origin_ns)
+    source_since = path.run.timeline.leading_since(source, arrival_ns)
+    origin_since = path.run.timeline.leading_since(origin, path.origin_ns)
     if source == origin or source_since is None or origin_since is None or source_since == origin_since:
         return None
     line = f"{origin} was a leader when it got the write, and {source} was a leader when the write arrived."

@@ -14,12 +14,12 @@ from rashomon.harness.diagnosis.explanation.deleted_value import MissedDelete, e
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
 from rashomon.harness.diagnosis.explanation.path_cause import ALLOW_LAG
 from rashomon.harness.diagnosis.explanation.repeated_writes import explain_repeated_write
-from rashomon.harness.diagnosis.explanation.replica_states import ReplicaStates
 from rashomon.harness.diagnosis.explanation.traffic import seconds
 from rashomon.harness.diagnosis.explanation.value_path import explain_missed_write
 from rashomon.harness.diagnosis.explanation.write_path import WritePath
 from rashomon.harness.diagnosis.explanation.written_values import MissedWrite, WrittenValues
 from rashomon.harness.diagnosis.fault_timeline import read_roles
+from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.history.events import Event, last_time
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import pair_events
@@ -81,9 +81,9 @@ class RecordingExplainer:
         cluster = self._cluster
         if cluster.recording is None:
             return None
-        states = ReplicaStates(read_roles(cluster.statuses, self._end_ns, self._faults), self._faults)
+        timeline = Timeline(read_roles(cluster.statuses, self._end_ns, self._faults), self._faults)
         return RecordedRun(
-            cluster.recording, self._values, states, self._faults, cluster.part_by_replica, cluster.is_plain
+            cluster.recording, self._values, timeline, self._faults, cluster.part_by_replica, cluster.is_plain
         )
 
     def explain(self, finding: Finding, is_on_lost_key: bool) -> MessageExplanation | None:

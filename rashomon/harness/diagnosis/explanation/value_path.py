@@ -100,12 +100,12 @@ def _describe_changes(path: WritePath) -> str:
 
 def _describe_disks(path: WritePath) -> str:
     """Name the nodes that got the write while their disks were failing, and restarted afterwards."""
-    states = path.run.states
+    timeline = path.run.timeline
     fault_by_node = {
         node: f"{fault.fault} #{fault.number}"
         for node, since_ns in path.holders(path.read_end_ns).items()
         if node in path.keepers(path.read_end_ns)
-        if states.restart(node, since_ns, path.read_end_ns) and (fault := states.disk_failure(node, since_ns))
+        if timeline.restart(node, since_ns, path.read_end_ns) and (fault := timeline.disk_failure(node, since_ns))
     }
     if not fault_by_node:
         return ""

@@ -13,10 +13,10 @@ from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate
 from rashomon.harness.diagnosis.explanation.packets.carriers import SightedValue
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
-from rashomon.harness.diagnosis.explanation.replica_states import Takeover
 from rashomon.harness.diagnosis.explanation.traffic import Stop, seconds
 from rashomon.harness.diagnosis.explanation.written_values import LATE_REPLY_NS, MissedWrite
 from rashomon.harness.diagnosis.fault_timeline import replica_order
+from rashomon.harness.diagnosis.timeline import Takeover
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.text import join_names, list_names
 
@@ -82,7 +82,7 @@ class WritePath:
 
     def has_kept(self, node: str) -> bool:
         """Return whether a node served or sent the write after its last restart before the read, without receiving it again."""
-        stops = (stop for stop in self.run.states.stops if stop.node == node and stop.back_ns <= self.read_end_ns)
+        stops = (stop for stop in self.run.timeline.stops if stop.node == node and stop.back_ns <= self.read_end_ns)
         stop_ns = max((stop.time_ns for stop in stops), default=math.inf)
         copies = [message for message in self.value.traffic.messages if not self.value.is_with_other_use(message)]
         arrivals = (message.arrival_ns for message in (*copies, *self.value.messages) if message.target == node)
@@ -144,7 +144,7 @@ class WritePath:
     def may_have_relayed(self) -> bool:
         """Whether the origin may have passed the write on without keeping it, which only roles would show."""
         receivers = {message.target for message in self.value.messages if message.source == self.origin}
-        if self.run.states.has_roles or self.value.arrivals(self.origin, self.read.call_ns):
+        if self.run.timeline.has_roles or self.value.arrivals(self.origin, self.read.call_ns):
             return False
         is_partial = self.run.replication_factor(self.peers) < len(self.peers)
         return bool(receivers) if is_partial else len(receivers) == 1 < len(self.peers) - 1
@@ -152,7 +152,7 @@ class WritePath:
     @cached_property
     def takeover(self) -> Takeover | None:
         """The replica that became the leader without the write, and had not received it by the time of the read."""
-        takeovers = self.run.states.takeovers(self.missed.write.call_ns, self.read_end_ns)
+        takeovers = self.run.timeline.takeovers(self.missed.write.call_ns, self.read_end_ns)
         last_shown_ns = max((read.call_ns for read in self.earlier_reads), default=0)
         for takeover, following in zip_longest(takeovers, takeovers[1:]):
             if following and following.noticed_ns < last_shown_ns:  # the write has survived this leader
@@ -167,7 +167,7 @@ class WritePath:
     @cached_property
     def heard(self) -> list[str]:
         """The nodes whose data the source can have read during the read. A paused replica reads its input afterwards."""
-        pause = self.run.states.pause(self.source, self.read.call_ns - JUST_RESUMED_NS, self.read_end_ns)
+        pause = self.run.timeline.pause(self.source, self.read.call_ns - JUST_RESUMED_NS, self.read_end_ns)
         first_ns = min(pause.begun_at, self.read.call_ns) if pause else self.read.call_ns
         return self.run.senders(self.source, first_ns, self.read_end_ns)
 

@@ -12,9 +12,9 @@ from rashomon.harness.diagnosis.explanation.packets.excerpts import Excerpts, is
 from rashomon.harness.diagnosis.explanation.packets.search import Sighting
 from rashomon.harness.diagnosis.explanation.packets.visibility import ValueVisibility
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
-from rashomon.harness.diagnosis.explanation.replica_states import ReplicaStates
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, Traffic
 from rashomon.harness.diagnosis.explanation.written_values import WrittenValues
+from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.trace import Step
@@ -38,18 +38,18 @@ class SightedValue:
         entry: str,
         visibility: ValueVisibility,
         values: WrittenValues,
-        states: ReplicaStates,
+        timeline: Timeline,
         faults: Sequence[RecordedInjection],
     ) -> None:
         self.tracer = tracer
         self.entry = entry
         self.write = values.write_by_tracer[tracer]
         self._visibility = visibility
-        self._states = states
+        self._timeline = timeline
         self._values = values
         self._other_uses = values.other_uses(tracer)
         self._sightings = sorted(visibility.sightings(tracer), key=lambda sighting: sighting.segment.sent_ns)
-        self.traffic = Traffic(self._steps(), faults, states.stops, shows_every_send=False)
+        self.traffic = Traffic(self._steps(), faults, timeline.stops, shows_every_send=False)
         by_arrival = sorted(self.traffic.messages, key=lambda message: -message.arrival_ns)
         self._first_arrival_ns = {message.target: message.arrival_ns for message in by_arrival}
         self.mentions = [message for message in self.traffic.messages if self._is_mention(message)]
@@ -101,7 +101,7 @@ class SightedValue:
         first = min(self.messages, key=lambda message: message.arrival_ns, default=None)
         if first is None or first.source != self.entry or first.arrival_ns > end_ns(self.write):
             return None
-        return None if self._states.may_lead(self.entry, first.time_ns) else first
+        return None if self._timeline.may_lead(self.entry, first.time_ns) else first
 
     def for_results(self, message: SentMessage, excerpts: Excerpts) -> TracedMessage:
         body = excerpts.message(self.sighting(message), self.tracer)
@@ -149,7 +149,7 @@ class SightedValue:
         """Return whether a follower has forwarded its client's write to another follower."""
         if message.source != self.entry or self._first_arrival_ns.get(self.entry, float("inf")) <= message.time_ns:
             return False
-        may_lead = self._states.may_lead
+        may_lead = self._timeline.may_lead
         return not (may_lead(message.source, message.time_ns) or may_lead(message.target, message.time_ns))
 
     def _is_argument(self, message: SentMessage) -> bool:
@@ -160,7 +160,7 @@ class SightedValue:
         if not any(use.replica == message.source for use in uses):
             return False
         first_ns = 0 if message.source == self.entry else self._first_arrival_ns.get(message.source, float("inf"))
-        return not (first_ns < self._other_uses[0].call_ns and self._states.may_lead(message.source, message.time_ns))
+        return not (first_ns < self._other_uses[0].call_ns and self._timeline.may_lead(message.source, message.time_ns))
 
     def _is_only_expected(self, message: SentMessage) -> bool:
         """Return whether each occurrence of the value in a message is the expected value of a rejected `cas`."""

@@ -22,9 +22,9 @@ from rashomon.harness.diagnosis.explanation.packets.search import SegmentIndex
 from rashomon.harness.diagnosis.explanation.packets.segments import Segment, read_segments
 from rashomon.harness.diagnosis.explanation.packets.visibility import ValueVisibility
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
-from rashomon.harness.diagnosis.explanation.replica_states import ReplicaStates
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage
 from rashomon.harness.diagnosis.explanation.written_values import WrittenValues
+from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.systems.system import HARNESS
@@ -38,13 +38,13 @@ class RecordedRun:
         self,
         recording: RecordedTraffic,
         values: WrittenValues,
-        states: ReplicaStates,
+        timeline: Timeline,
         faults: Sequence[RecordedInjection],
         part_by_replica: Mapping[str, str],
         is_plain: bool,
     ) -> None:
         self.values = values
-        self.states = states
+        self.timeline = timeline
         self.complete_from_ns = recording.complete_from_ns
         self.uncertainty_ns = recording.uncertainty_ns
         keys = {operation.key for operation in values.operations}
@@ -75,7 +75,7 @@ class RecordedRun:
         if tracer not in self._followed:
             write = self.values.write_by_tracer[tracer]
             entry = self.clients.served(write).node if write.call_ns > self.complete_from_ns else None
-            parts = self.visibility, self.values, self.states, self._faults
+            parts = self.visibility, self.values, self.timeline, self._faults
             self._followed[tracer] = SightedValue(tracer, entry, *parts) if entry else None
         return self._followed[tracer]
 
@@ -112,8 +112,8 @@ class RecordedRun:
 
         Without roles, that needs every sample to have left the replica that got it exactly once.
         """
-        if self.states.has_roles:
-            return not self.states.may_lead(node, time_ns)
+        if self.timeline.has_roles:
+            return not self.timeline.may_lead(node, time_ns)
         return self.visibility.has_samples and all(
             sum(sighting.source == self.values.write_by_tracer[tracer].replica for sighting in sightings) == 1
             for tracer, sightings in self.visibility.sample_sightings.items()

@@ -1,14 +1,15 @@
-"""Says when real replicas led, were paused or restarted, from their sampled statuses and the faults."""
+"""Says who led, who took over, and who was cut off, paused or restarted, from the sampled statuses and the faults."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from rashomon.harness.diagnosis.explanation.traffic import Stop
-from rashomon.harness.diagnosis.fault_timeline import RoleInterval, cutting_off
+from rashomon.harness.diagnosis.fault_timeline import RoleInterval, cutting_off, replica_order
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.text import join_names
 
 _SAMPLING_NS = 600_000_000
 """How long a new role can remain unnoticed."""
@@ -24,26 +25,39 @@ class Takeover(NamedTuple):
         return self.noticed_ns - _SAMPLING_NS
 
 
-class ReplicaStates:
+class Timeline:
     def __init__(self, roles: Sequence[RoleInterval], faults: Sequence[RecordedInjection]) -> None:
-        self._roles = roles
+        self.roles = roles
         self.has_roles = any(role.is_leader for role in roles)
         self._faults = [fault for fault in faults if fault.applied_at is not None and not fault.had_no_effect]
         self.stops = self._find_stops()
+
+    def leaders(self, time_ns: float) -> set[str]:
+        """Return the replicas that reported themselves as leaders at a time."""
+        return {role.replica for role in self.roles if role.is_leader and role.began <= time_ns <= role.ended}
+
+    def describe_rivals(self, replicas: Collection[str], time_ns: float) -> str:
+        """Return a clause such as `n1 and n2 were both leaders`, if these replicas led a system with one leader at once.
+
+        Several leaders before the first fault are the design, as with shards or with servers that all take writes.
+        """
+        had_one_leader = bool(self._faults) and len(self.leaders(self._faults[0].begun_at)) == 1
+        if not had_one_leader or len(rivals := set(replicas)) < 2 or not rivals <= self.leaders(time_ns):
+            return ""
+        return f"{join_names(sorted(rivals, key=replica_order))} were {'both' if len(rivals) == 2 else 'all'} leaders"
 
     def may_lead(self, replica: str, time_ns: float) -> bool:
         """Return False only if the statuses before and after a time show that a replica was not the leader."""
         near = [
             role
-            for role in self._roles
+            for role in self.roles
             if role.replica == replica and role.began - _SAMPLING_NS <= time_ns <= role.ended
         ]
         return not (self.has_roles and near) or any(role.is_leader or not role.role for role in near)
 
     def leading_since(self, replica: str, time_ns: float) -> int | None:
         """Return when a replica had become the leader, or None if it was not the leader at this time."""
-        roles = (role for role in self._roles if role.replica == replica and role.began <= time_ns <= role.ended)
-        if not any(role.is_leader for role in roles):
+        if replica not in self.leaders(time_ns):
             return None
         takeovers = (takeover for takeover in self.takeovers(0, round(time_ns)) if takeover.replica == replica)
         return max((takeover.noticed_ns for takeover in takeovers if takeover.noticed_ns <= time_ns), default=0)
@@ -52,7 +66,7 @@ class ReplicaStates:
         """Return the replicas that became leaders after the first time, and by about the last. Resuming is no takeover."""
         takeovers = []
         leaders: set[str] = set()
-        for role in sorted(self._roles, key=lambda role: role.began):
+        for role in sorted(self.roles, key=lambda role: role.began):
             if role.is_leader and role.replica not in leaders and first_ns < role.began <= last_ns + _SAMPLING_NS:
                 takeovers.append(Takeover(role.replica, role.began))
             if role.is_leader:
@@ -100,7 +114,7 @@ class ReplicaStates:
             if recorded_fault_traits(fault.fault).target_state == "down"
             for replica in fault.targets
         ]
-        for role in self._roles:
+        for role in self.roles:
             known = (stop for stop in stops if stop.node == role.replica)
             if role.state == "down" and not any(
                 stop.time_ns - _SAMPLING_NS <= role.ended and role.began <= stop.back_ns + _SAMPLING_NS
