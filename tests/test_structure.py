@@ -100,7 +100,8 @@ LONG_FILES = {
     "node/protocols/raft.py",
 }
 
-MAX_HARNESS_LINES = 129_400
+MAX_SYNTAX_NODES = 1_595_742
+MAX_WORD_LISTS = 231
 MAX_SYSTEM_MEMBERS = 111
 
 # Class names that are defined more than once, each time for the same concept.
@@ -128,11 +129,19 @@ def test_only_the_known_files_are_long() -> None:
     )
 
 
-def test_the_harness_stays_within_its_line_budget() -> None:
-    excess = structure.lines_below("harness/") - MAX_HARNESS_LINES
+def test_the_package_stays_within_its_budget() -> None:
+    excess = sum(map(structure.count_nodes, structure.sources().values())) - MAX_SYNTAX_NODES
     assert excess <= 0, (
-        f"rashomon/harness is {excess:,} lines over its budget: delete or simplify code, or put an optional feature "
-        "into a package next to the harness, like flows/. Do not raise the budget"
+        f"rashomon/ is {excess:,} syntax nodes over its budget: delete or simplify code. Do not raise the budget"
+    )
+
+
+def test_documentation_and_layout_do_not_count_toward_the_budget() -> None:
+    documented = '"""A module."""\n# A comment.\nlimits = [\n    1,\n    2,\n]\n"""An attribute."""'
+    assert (
+        structure.count_nodes(documented)
+        == structure.count_nodes("x = [1, 2]")
+        < structure.count_nodes("x = [1, 2, 3]")
     )
 
 
@@ -201,7 +210,29 @@ def test_each_kind_of_import_is_recognized(source: str) -> None:
     assert structure.imports_in(source, {"a", "a.b"}) == {"a.b"}
 
 
-def test_the_lists_of_words_are_documented_and_do_not_grow() -> None:
+def test_there_are_no_further_lists_of_words() -> None:
+    count = sum(len(structure.word_lists_in(source)) for source in structure.sources().values())
+    assert count <= MAX_WORD_LISTS, (
+        "decide by data or by an experiment; `python -m tests.support.structure` shows the lists"
+    )
+
+
+@pytest.mark.parametrize(
+    ("source", "is_list"),
+    [
+        ("re.compile('(?i)lead|master|primary')", True),
+        (r"PART = r'\bfailed|\bdenied|^(?:refused)'", True),
+        ("set('lead master primary'.split())", True),
+        (r"re.compile(r'\d+|[a-f]+|-')", False),
+        ("'| name | kind | default |'", False),
+        ("def role():\n    'Matches lead|master|primary.'", False),
+    ],
+)
+def test_a_list_of_words_is_recognized(source: str, is_list: bool) -> None:
+    assert bool(structure.word_lists_in(source)) == is_list
+
+
+def test_the_lists_of_words_that_decide_a_verdict_are_documented_and_do_not_grow() -> None:
     patterns = {value for value in vars(word_lists).values() if isinstance(value, re.Pattern)}
     assert patterns == {pattern for rule in word_lists.WORD_RULES for pattern in rule.pattern_by_place.values()}
     assert len(patterns) == 13

@@ -1,6 +1,7 @@
-"""Finds special cases, long files, shared class names and import cycles in the source. `tests/test_structure.py` limits them.
+"""Measures the source: its size, special cases, lists of words, long files, shared class names and import cycles.
 
-python -m tests.support.structure      prints every special case with its line
+`tests/test_structure.py` limits them. `python -m tests.support.structure` prints every special case and list of words with
+its line, and the number of syntax nodes.
 """
 
 from __future__ import annotations
@@ -56,6 +57,7 @@ FEATURE_BY_FLAG = {
     "has_containers": "compose",
 }
 FLAG_DEFINITIONS = "faults/cluster_kinds.py"
+_WORD_ALTERNATIVE = re.compile(r"(?<!\\)\|(?:\\b|[\^(?:])*[A-Za-z_]{2}")
 
 
 class SpecialCase(NamedTuple):
@@ -217,8 +219,34 @@ def long_files() -> list[str]:
     return [path for path, text in sources().items() if text.count("\n") > MAX_LINES]
 
 
-def lines_below(directory: str) -> int:
-    return sum(text.count("\n") for path, text in sources().items() if path.startswith(directory))
+def _code_nodes(source: str) -> Iterator[ast.AST]:
+    """The syntax nodes of a source file, without docstrings, including those of attributes."""
+    pending: list[ast.AST] = [_parse(source)]
+    while pending:
+        match node := pending.pop():
+            case ast.Expr(value=ast.Constant(value=str())):
+                continue
+        yield node
+        pending.extend(ast.iter_child_nodes(node))
+
+
+def count_nodes(source: str) -> int:
+    return sum(1 for _ in _code_nodes(source))
+
+
+def word_lists_in(source: str) -> list[int]:
+    """The lines with a list of words: a pattern such as `(?i)lead|master|primary`, or a literal string that is split.
+
+    A string counts as such a pattern if a word follows at least two of its `|`.
+    """
+    lines = []
+    for node in _code_nodes(source):
+        match node:
+            case ast.Constant(value=str(text)) if len(_WORD_ALTERNATIVE.findall(text)) >= 2:
+                lines.append(node.lineno)
+            case ast.Call(func=ast.Attribute(value=ast.Constant(value=str()), attr="split")):
+                lines.append(node.lineno)
+    return sorted(lines)
 
 
 def shared_class_names() -> dict[str, list[str]]:
@@ -262,3 +290,7 @@ def import_graph() -> dict[str, set[str]]:
 if __name__ == "__main__":
     for case in special_cases():
         print(f"{case.kind:12}{case.path}:{case.line}: {sources()[case.path].splitlines()[case.line - 1].strip()}")
+    for path, source in sources().items():
+        for line in word_lists_in(source):
+            print(f"{'words':12}{path}:{line}: {source.splitlines()[line - 1].strip()}")
+    print(f"{sum(map(count_nodes, sources().values())):,} syntax nodes")
