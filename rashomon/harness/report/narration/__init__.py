@@ -6,8 +6,8 @@
   collects its events, `point.py` checks the scenario's point against them, and `folding.py` makes them short.
 - `events.py` also selects the events behind a finding about a program.
 - `servers.py` selects the events of servers in virtual time, with their log lines.
-- `overview.py` selects the few events that `rashomon compare` and `rashomon demo` show.
-- `details.py` selects the events that `rashomon shrink` prints and saves for the report.
+- `overview.py` and `details.py` filter the steps and faults that `events.py` describes. The first keeps the few that
+  `rashomon compare` and `rashomon demo` show, and the second those that `rashomon shrink` prints and saves for the report.
 
 Design decisions:
 

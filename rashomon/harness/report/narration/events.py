@@ -139,6 +139,27 @@ def step_events(steps: Sequence[Fields], narrator: Narrator) -> Iterator[StoryEv
             yield log_event(LogLine(time_ns, replica, step["text"]), narrator)
 
 
+def narrate_steps(steps: Iterable[Fields], narrator: Narrator) -> Iterator[tuple[Fields, Line | None]]:
+    """Yield each step, with a line if it is a request, the reply to a pending request, or an event such as a kill."""
+    pending_requests: dict[tuple[str, str, int], Fields] = {}
+    for step in steps:
+        time_ns, kind, replica = step["time"], step["what"], step["replica"]
+        line = None
+        if is_replica_event(step):
+            line = narrator.replica_event(time_ns, replica, kind, step.get("why", ""))
+        elif kind == "request":
+            pending_requests[request_of(step)] = step["operation"]
+            line = narrator.request(time_ns, replica, step["client"], step["operation"])
+        elif kind == "reply" and (operation := pending_requests.pop(request_of(step), None)):
+            line = narrator.reply(time_ns, replica, step["client"], operation, step["outcome"])
+        yield step, line
+
+
+def request_of(step: Fields) -> tuple[str, str, int]:
+    """Return what identifies the request of a `request` or `reply` step."""
+    return step["replica"], step["client"], step["sequence"]
+
+
 def message_event(time_ns: int, source: str, message: Fields, delivery: Delivery) -> StoryEvent:
     line = Line(time_ns, "message", "", source)
     return StoryEvent(line, "message", message.get("type"), message, delivery=delivery, source=source)

@@ -18,8 +18,9 @@ from typing import NamedTuple
 from rashomon.harness.history.deliveries import Delivery, is_send_between_replicas
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import find_injections
+from rashomon.harness.report.narration.events import fault_events, narrate_steps, request_of
 from rashomon.harness.report.narration.narrator import Fields, Line, Narrator
-from rashomon.harness.report.narration.relevance import HEALING_STEPS, is_background, is_replica_event
+from rashomon.harness.report.narration.relevance import HEALING_STEPS, is_background
 from rashomon.node.protocol import Protocol, replica_number
 
 
@@ -52,24 +53,19 @@ class _SharedAction(NamedTuple):
 
 
 def _select_steps(steps: Iterable[Fields], protocol: type[Protocol] | None, narrator: Narrator) -> Iterator[Line]:
-    pending_requests: dict[tuple[str, str, int], Fields] = {}
+    pending_writes: set[tuple[str, str, int]] = set()
     last_unsynced_by_replica: dict[str, str] = {}
     replicas_by_action: dict[_SharedAction, set[str]] = {}
     time_ns = 0
-    for step in steps:
-        kind, replica, client = step["what"], step["replica"], str(step.get("client"))
-        line: Line | None = None
+    for step, line in narrate_steps(steps, narrator):
+        kind, replica = step["what"], step["replica"]
         shared: tuple[_SharedAction, str] | None = None
-        request = (replica, client, step.get("sequence", -1))
-        if is_replica_event(step):
-            line = narrator.replica_event(step["time"], replica, kind)
-        elif kind == "request":
-            pending_requests[request] = step["operation"]
-            line = narrator.request(step["time"], replica, client, step["operation"])
-        elif kind == "reply" and request in pending_requests:
-            line = narrator.reply(step["time"], replica, client, pending_requests.pop(request), step["outcome"])
-        elif all(operation.get("value") is None for operation in pending_requests.values()):
+        if not (line or pending_writes):
             continue
+        if kind == "request" and step["operation"].get("value") is not None:
+            pending_writes.add(request_of(step))
+        elif kind == "reply":
+            pending_writes.discard(request_of(step))
         elif kind == "append":
             last_unsynced_by_replica[replica] = narrator.describe_record(step["record"])
         elif kind == "sync" and replica in last_unsynced_by_replica:
@@ -108,9 +104,7 @@ def _select_faults(events: Sequence[Event], narrator: Narrator, has_trace: bool)
         if applied_at is None:
             continue
         if fault not in HEALING_STEPS:
-            yield narrator.fault_begins(applied_at, fault, injection.description)
-            if healed_at is not None:
-                yield narrator.fault_ends(healed_at, fault, injection.description)
+            yield from (event.line for event in fault_events([injection], (), 0, narrator))
         elif not has_trace:
             for replica in injection.targets:
                 yield narrator.replica_event(applied_at, replica, fault)
