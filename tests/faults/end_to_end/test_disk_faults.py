@@ -19,12 +19,23 @@ pytestmark = pytest.mark.slow
 CAMPAIGN = ROOT / "tests/disk_stores/campaign.yaml"
 
 
-@pytest.mark.parametrize(("number", "verdict"), list(enumerate(["violation", "valid"] * 3)))
-def test_only_the_careless_store_fails(tmp_path: Path, number: int, verdict: str) -> None:
+@pytest.mark.parametrize(
+    ("system", "scenario", "verdict"),
+    [
+        ("store(ignores_errors=True)", "a sync fails", "violation"),
+        ("store", "a sync fails", "valid"),
+        ("store(ignores_errors=True)", "the disk is full", "violation"),
+        ("store", "the disk is full", "valid"),
+        ("store(checksums=False)", "a bit flips", "violation"),
+        ("store", "a bit flips", "valid"),
+    ],
+)
+def test_only_the_careless_store_fails(tmp_path: Path, system: str, scenario: str, verdict: str) -> None:
     require_networks()
     require_strace()
     require_disk_errors()
-    result = run(load_campaign(CAMPAIGN)[number], tmp_path / "run", NoProgress(), threading.Event())
+    (case,) = (case for case in load_campaign(CAMPAIGN) if case.case == f"{system}, register, {scenario}, seed 1")
+    result = run(case, tmp_path / "run", NoProgress(), threading.Event())
     assert result.verdict == verdict
     assert result.as_expected
     assert {injection.proof for injection in result.injections} == {"verified"}

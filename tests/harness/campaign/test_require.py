@@ -104,9 +104,10 @@ def test_a_case_inherits_replaces_or_lifts_the_limits(tmp_path):
         [],
     ]
     assert [checker_names(case)[-1] for case in cases] == ["requirements", "requirements", "liveness"]
-    assert "require" not in cases[2].as_yaml()
-    cases[1].save(tmp_path / "run.yaml")
-    assert read_spec(tmp_path) == cases[1]
+    _, replacing, lifting = cases
+    assert "require" not in lifting.as_yaml()
+    replacing.save(tmp_path / "run.yaml")
+    assert read_spec(tmp_path) == replacing
 
 
 @pytest.mark.parametrize(

@@ -25,8 +25,9 @@ from tests.harness.checkers.test_requirements import call, history_of, ns, stead
 from tests.support.snapshots import wording
 
 REFUSED = "cannot connect: ConnectionRefusedError: [Errno 111] Connection refused"
+NO_RESOURCES = "cannot connect: BlockingIOError: [Errno 11] Resource temporarily unavailable"
 OVERLOADS = [
-    "cannot connect: BlockingIOError: [Errno 11] Resource temporarily unavailable",
+    NO_RESOURCES,
     "cannot connect: OSError: [Errno 24] Too many open files",
     "NotDone: cannot connect: OSError: [Errno 99] Cannot assign requested address",
 ]
@@ -55,14 +56,14 @@ def test_a_stall_without_overload_is_a_violation(error):
     assert verdict_of(Liveness(), failures(error), STALL).verdict == "violation"
 
 
-@pytest.mark.parametrize(("error", "verdict"), [(OVERLOADS[0], "unknown"), (REFUSED, "violation")])
+@pytest.mark.parametrize(("error", "verdict"), [(NO_RESOURCES, "unknown"), (REFUSED, "violation")])
 def test_overload_breaks_no_limit(error, verdict):
     assert verdict_of(Requirements(), failures(error), require=RequireSpec(success_rate=0.9)).verdict == verdict
 
 
 def test_overload_does_not_excuse_a_wrong_value():
     wrong_read = call(17, 18, f="read", result=7)
-    assert verdict_of(Linearizable(), failures(OVERLOADS[0]), wrong_read).verdict == "violation"
+    assert verdict_of(Linearizable(), failures(NO_RESOURCES), wrong_read).verdict == "violation"
 
 
 def test_a_full_backlog_is_not_a_refusal_by_the_replica(tmp_path):
