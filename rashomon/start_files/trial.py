@@ -315,7 +315,7 @@ class LinesTrial:
         if owner and neighbors.usage.edited_file:
             uses[""] = f"changes {neighbors.usage.edited_file}"
         for replica in sorted(uses.keys() - {owner}):
-            advice = "do that on a line of its own, or give each replica its own files"
+            advice = "do that on a separate line, or give each replica its own files"
             if uses[replica].startswith(SOCKET_USE):
                 advice = (
                     "faults cannot affect such a socket, so connect over TCP, as `pg_basebackup -h 127.0.0.1` arranges"

@@ -26,7 +26,7 @@ from rashomon.start_lines.network import SharedLocalhost
 from rashomon.start_lines.servers import ListeningProcess, find_server
 
 CHANGING_VALUE_ADVICE = (
-    "set that value on a line of its own before this one, such as `DATA=$(mktemp -d)`, and use `$DATA` here"
+    "set that value on a separate line before this one, such as `DATA=$(mktemp -d)`, and use `$DATA` here"
 )
 _EXTRA_SECONDS = 5.0
 """How much longer than the first start a command may take in an experiment. Without a network, it may wait for another

@@ -1,6 +1,6 @@
 """Waits until a new cluster of an external system has formed. Open ports do not show that it has a leader or replicates.
 
-A cluster has formed once a write has succeeded, and each replica has returned it or has had its time. The writes use
+A cluster has formed once a write has succeeded, and each replica has returned it or seems unlikely to. The writes use
 separate keys, and precede the history. If a workload has no such keys, `engine/opening.py` waits for its first change instead.
 """
 
@@ -163,18 +163,25 @@ class Formation:
                     write = self._request(replica, self._write, f"{PROBE_KEY}-{value}", value)
                     self.roles.record(replica, True, (yield write))
                 return
-            if self._has_had_its_time(replica, outcome, began) or (yield Wait(pause_seconds)):
+            if self._may_stop_waiting_for_copy(replica, outcome, began) or (yield Wait(pause_seconds)):
                 return
 
-    def _has_had_its_time(self, replica: str, read: Outcome, began: float) -> bool:
+    def _may_stop_waiting_for_copy(self, replica: str, read: Outcome, began: float) -> bool:
+        """Return whether a replica whose latest `read` lacks the write is unlikely to get it. The wait `began` earlier."""
         if self._cluster.state(replica) == "down":
             return True
+        # n1 and n2 have the write, and the arbiter n3 never will. The first run waits for n3 in vain, and later runs
+        # stop at two copies.
         if self._name in _copies_by_cluster:
             return len(self._holders) >= _copies_by_cluster[self._name]
         seconds = self._runtime.now() - began
-        if read.type != "ok":  # it may never serve reads, or still be joining, which takes longer in a slow system
+        # n1 acknowledges the write 12 s after the start, and n2 fails reads for another 4 s while it joins. A replica
+        # that never serves reads looks the same, so it gets half the time that the cluster has needed so far.
+        if read.type != "ok":
             return seconds >= (self._setup_seconds + began - self._began) / 2
-        return self.roles.serves(replica, True) and seconds >= REPLICATION_TIMEOUT_SECONDS  # it may have its own data
+        # n1 and n2 both acknowledge writes, and n2 reads null for n1's key: they may be separate stores. In contrast, a
+        # follower that rejects writes and reads null is only behind, and gets the full time.
+        return self.roles.serves(replica, True) and seconds >= REPLICATION_TIMEOUT_SECONDS
 
     def _request(self, replica: str, f: str, key: str, value: int | None = None) -> Send:
         return Send(replica, "formation", next(self._values), {"f": f, "key": key, "value": value})

@@ -26,7 +26,14 @@ from rashomon.node.machine import Operation
 from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Request, Status
 from rashomon.node.protocol_checks import checked_observations, checked_status, explain_exception, status_warning
 from rashomon.node.protocols.client_table import ClientTable
-from rashomon.node.runtime import ADMINISTRATOR, MAILBOX_LIMIT, TURN_LIMIT, is_change, rng_for_incarnation
+from rashomon.node.runtime import (
+    ADMINISTRATOR,
+    MAILBOX_LIMIT,
+    TURN_LIMIT,
+    encode_outcome,
+    is_change,
+    rng_for_incarnation,
+)
 from rashomon.simulation.simulator.clock import VirtualClock
 from rashomon.simulation.simulator.disk import SyncFailed, VirtualDisk
 from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND
@@ -667,15 +674,6 @@ def _clients_of(protocol: Protocol) -> Any:
     """Return a copy of `protocol.clients` if it is a `ClientTable`, and None otherwise."""
     clients = getattr(protocol, "clients", None)
     return copy(clients) if isinstance(clients, ClientTable) else None
-
-
-def encode_outcome(outcome: Outcome) -> bytes:
-    """Encode an outcome as JSON, in the same format as a real replica's response."""
-    if outcome.type == "ok":
-        return encode({"type": "ok", "result": outcome.result})
-    if outcome.type not in ("fail", "info"):
-        raise ValueError(f"{outcome.type!r} is not a type of outcome")
-    return encode({"type": outcome.type, "error": outcome.error, "leader": outcome.leader})
 
 
 def _deliver_reply(on_outcome: OnOutcome, text: bytes) -> None:

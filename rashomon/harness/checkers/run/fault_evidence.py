@@ -60,7 +60,7 @@ class FaultsChecker(Checker):
             verdict = "unknown"
             sentence = (
                 f"the power loss could not roll back {list_first(files, _MAX_LISTED)}, so a write that was never synced "
-                "would go unnoticed: keep the data in the replica's directory, or in a volume of its own, without "
+                "would go unnoticed: keep the data in the replica's directory, or in a separate volume, without "
                 "direct I/O or memory mappings, or test kills without `power`"
             )
         if verdict == "valid" and (problem := _ineffective_fault(injections) or _failing_task(history, injections)):

@@ -199,7 +199,7 @@ class _VolumeFiles:
 
     def damage(self, damage: FileDamage) -> DamagedFile:
         if not self.has_own_volume:
-            raise ClusterError(f"it has no volume of its own: {_USE_A_VOLUME}")
+            raise ClusterError(f"it has no separate volume: {_USE_A_VOLUME}")
         return DamagedFile(**self._request("damage", **asdict(damage)))
 
     def discard_trace(self) -> None:

@@ -40,7 +40,7 @@ class OutsideAccess(NamedTuple):
     """The entry of `outside_hosts` that allows the access."""
     description: str
     """A predicate for the service, such as `has network_mode: host`."""
-    remedy: str = "remove that setting"
+    advice: str = "remove that setting"
 
 
 def check_outside_access(file: ComposeFile, allowed: Sequence[str]) -> list[OutsideAccess]:
@@ -52,7 +52,7 @@ def check_outside_access(file: ComposeFile, allowed: Sequence[str]) -> list[Outs
     for access in [*accesses, *_changed_originals(file)]:
         if not any(fnmatchcase(access.target, pattern) for pattern in allowed):
             raise ClusterError(
-                f"{access.service} {access.description}, so it could change data outside the test: {access.remedy} in "
+                f"{access.service} {access.description}, so it could change data outside the test: {access.advice} in "
                 f"{file.path}, give the service a profile, or, if the test may change that data, add "
                 f"`outside_hosts: [{access.target}]` to the description"
             )
