@@ -2,7 +2,7 @@
 
     analysis.py        `Analysis`, the content of both files
     tested_system.py   the set-up of a system, and the limits of the method for it
-    version.py         the version command, or the program's checksum
+    stored_setup.py    the description and the version that a run has stored
     named_files.py     the files that a description names
     secrets.py         hides the secrets, and also what only may be one
     findings.py        chooses the run that shows a finding best, and reads its proof
@@ -10,7 +10,7 @@
     stack_trace.py     the lines of a log around the error of a crash
     availability.py    how long writes and reads failed, and their latency
     matrix.py          the consistency reports of all systems in one table
-    isolation.py       the levels that an SQL cluster has kept
+    isolation.py       the commits and anomalies at each level of an SQL cluster
     sentences.py       the opening paragraphs
     page.py            renders the HTML
     issue_text.py      the Markdown
@@ -18,11 +18,12 @@
 Design decisions:
 
 **The analysis explains nothing itself.** Its headlines, proofs and pictures are those of a run's report, and its table is
-the consistency report. It only chooses among the runs and adds them up, so it cannot contradict them.
+the consistency report. It only chooses among the runs and adds them up, so it cannot contradict them. Every sentence is a
+proof, a stored file, a count, or a statement of the method that is true for every system.
 
 **Both files are meant to be sent.** Every string passes through `Secrets.hide` when it is rendered, so a new part of the
 page needs no special care. A configuration file is shown only if nothing in it suggests a credential.
 
-**Only the search knows the set-up.** `rashomon serve` runs no command and reads no file outside the results. It shows the
+**Only the search knows the set-up.** `rashomon serve` reads no file outside the results. It shows the
 stored page, or else a page without the set-up that says so.
 """

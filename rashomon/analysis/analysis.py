@@ -13,12 +13,12 @@ import yaml
 
 from rashomon.analysis.availability import ServiceTimes, measure_availability
 from rashomon.analysis.findings import AnalyzedFinding, analyze_findings
-from rashomon.analysis.isolation import LevelTable, table_of_levels
+from rashomon.analysis.isolation import LevelRow, table_of_levels
 from rashomon.analysis.matrix import Matrix
 from rashomon.analysis.saved_runs import find_run, split_case
 from rashomon.analysis.secrets import Secrets
+from rashomon.analysis.stored_setup import read_setup
 from rashomon.analysis.tested_system import TestedSystem, campaign_text, describe_systems
-from rashomon.analysis.version import with_logged_version
 from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS
 from rashomon.harness.explore.real.consistency import table_of_search
@@ -47,13 +47,14 @@ class SystemAnalysis:
     """One system of a search, with its results."""
 
     setup: TestedSystem
-    runs: list[Run]
+    results: list[RunResult]
+    """Those of the runs whose directories still exist."""
     tally: Tally
     table: ConsistencyTable | None
     availability: ServiceTimes
     findings: list[AnalyzedFinding]
     patterns: list[TriedPattern]
-    levels: LevelTable | None = None
+    levels: list[LevelRow]
 
     @property
     def limits(self) -> Iterator[str]:
@@ -118,7 +119,7 @@ def analyze_search(search: Search, directory: Path, remarks: Sequence[str], untr
 
 
 def analyze_saved_search(state: SearchState, directory: Path) -> Analysis:
-    """Return the analysis of a search without its set-up. This reads only the results, and runs no command."""
+    """Return the analysis of a search without its set-up. This reads only the results."""
     name_by_subject = {run.subject: split_case(run.case).system for run in reversed(state.runs)}
     for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
         name_by_subject.setdefault(finding.subject, finding.best.choice.system)
@@ -140,14 +141,15 @@ def _analyze(
         availability = measure_availability(state, subject, directory, len(setups))
         tally = state.tally(subject, setup.name)
         patterns = _tried_patterns(runs, state)
-        levels = table_of_levels(runs, directory)
-        for latest in filter(None, (find_run(directory, run.folder) for run in reversed(runs) if levels and has_setup)):
-            setup.version = with_logged_version(setup.version, latest)
-            if setup.version.number:
-                break
-        systems.append(SystemAnalysis(setup, runs, tally, table, availability, own, patterns, levels))
-    path = next(filter(None, (find_run(directory, run.folder) for run in reversed(state.runs))), None)
-    return Analysis(directory, state, systems, findings, secrets, has_setup, read_results(path, []) if path else None)
+        paths = filter(None, (find_run(directory, run.folder) for run in runs))
+        results = [read_results(path, []) for path in paths]
+        if latest := next((result for result in reversed(results) if result.checks), None):
+            setup.stored = read_setup(latest, setup.file_name, secrets)
+        systems.append(
+            SystemAnalysis(setup, results, tally, table, availability, own, patterns, table_of_levels(results))
+        )
+    sample = next((system.results[-1] for system in systems if system.results), None)
+    return Analysis(directory, state, systems, findings, secrets, has_setup, sample)
 
 
 def _complete(
@@ -159,6 +161,8 @@ def _complete(
     finding.kinds = [
         kind for kind in (table.columns if table else ()) if any(cell.faults == kind for cell in own_cells)
     ]
+    if finding.proof:
+        finding.stored = read_setup(finding.proof.result, setup.file_name, secrets)
     if finding.index is None:
         return
     finding.design = setup.design_by_finding.get(finding.index, finding.design)

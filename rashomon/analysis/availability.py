@@ -6,7 +6,6 @@ import math
 import statistics
 from contextlib import suppress
 from dataclasses import dataclass, field
-from importlib import metadata
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -21,6 +20,7 @@ from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.workloads import WORKLOADS
 
 WRITES = "writes"
 READS = "reads"
@@ -44,6 +44,8 @@ class ServiceGap(NamedTuple):
     lasted_until_healed: bool
     """Whether the service returned only after the fault, or never, so that the time mostly shows the fault's length."""
     fault: str
+    ended_at_target: bool = False
+    """Whether a replica that the fault had hit ended the wait during the fault, such as a leader that was cut off."""
 
 
 class LatencyFigures(NamedTuple):
@@ -74,36 +76,46 @@ class ServiceTimes:
 
     def add(self, history: SavedHistory, result: RunResult) -> None:
         injections = find_injections(history)
-        calls = list(read_calls(history, CheckOptions()))
+        is_known = result.workload.name in WORKLOADS  # a stored name must not import a user's class
+        options = CheckOptions(is_read=WORKLOADS[result.workload.name].is_read) if is_known else CheckOptions()
+        calls = list(read_calls(history, options))
         first_fault = min((fault.begun_at for fault in injections), default=math.inf)
         if not any(fault.is_power_loss for fault in injections):  # tracing slows the replicas down
             for call in (call for call in calls if call.succeeded and call.ended < first_fault):
                 self.durations.setdefault(WRITES if call.is_write else READS, []).append(call.duration / 1e9)
         reads = CallIndex(calls, writes=False)
-        failover_by_number = _failovers(history, result)
+        failover_by_number = _failovers(history, result, options)
         for fault in (fault for fault in injections if fault.proof == "verified"):
             if failover := failover_by_number.get(fault.number):
-                self._add_wait(fault, WRITES, failover["at"], failover["seconds"], failover["ended"])
+                self._add_wait(
+                    fault, WRITES, failover["at"], failover["seconds"], failover["ended"], failover["replica"]
+                )
             if wait := reads.failover(fault):
-                self._add_wait(fault, READS, wait.begin / 1e9, wait.length / 1e9, wait.success is not None)
+                replica = wait.success.replica if wait.success else None
+                self._add_wait(fault, READS, wait.begin / 1e9, wait.length / 1e9, wait.success is not None, replica)
         self.runs += 1
 
     def _add_wait(
-        self, fault: RecordedInjection, operations: str, begin: float, seconds: float, has_ended: bool
+        self,
+        fault: RecordedInjection,
+        operations: str,
+        begin: float,
+        seconds: float,
+        has_ended: bool,
+        replica: str | None,
     ) -> None:
         is_late = not has_ended or (begin + seconds) * 1e9 >= (fault.healing_at or math.inf)
-        wait = ServiceGap(seconds, is_late, f"{fault.fault}: {fault.description}")
+        is_at_target = not is_late and replica in fault.targets
+        wait = ServiceGap(seconds, is_late, f"{fault.fault}: {fault.description}", is_at_target)
         self.waits.setdefault((kind_of_injection(fault), operations), []).append(wait)
 
 
-def _failovers(history: SavedHistory, result: RunResult) -> dict[int, dict[str, Any]]:
-    """Return the failovers of the `availability` checker, by the number of their fault."""
-    stored = result.statistics(Availability.name)
-    if result.versions.get("rashomon") != metadata.version(
-        "rashomon"
-    ):  # version 0.5 counted an isolated leader's writes
-        stored = Availability().check(history, CheckOptions()).statistics
-    return {failover["number"]: failover for failover in stored.get("failovers", ())}
+def _failovers(history: SavedHistory, result: RunResult, options: CheckOptions) -> dict[int, dict[str, Any]]:
+    """Return the `failovers` of the availability checker, by the number of their fault."""
+    stored = result.statistics(Availability.name).get("failovers", ())
+    if not (stored and "replica" in stored[0]):  # the run has not used that checker, or an earlier version of it
+        stored = Availability().check(history, options).statistics.get("failovers", ())
+    return {failover["number"]: failover for failover in stored}
 
 
 def measure_availability(state: SearchState, subject: int, directory: Path, systems: int) -> ServiceTimes:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from rashomon.analysis.saved_runs import find_run
 from rashomon.analysis.stack_trace import continues_after_error, stack_trace
+from rashomon.analysis.stored_setup import StoredSetup
 from rashomon.harness.checkers import guarantees
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
@@ -20,8 +21,7 @@ from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.sightings import rank_of
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.history.functions import READS
-from rashomon.harness.report.headline import headline_of_finding, lost_counts_by_key, read_causes
+from rashomon.harness.report.headline import headline_of_finding, read_causes
 from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page import FindingMessages, finding_messages, read_flows
 from rashomon.harness.report.pictures.finding import FindingView
@@ -33,16 +33,6 @@ from rashomon.harness.text import capitalize, counted, join_names, shorten
 _MAX_LISTED_FAULTS = 10
 _MAX_EVENTS_FOR_CONTEXT = 200_000
 _MAX_ERROR_LENGTH = 160
-_EXPECTATION_BY_GUARANTEE = {
-    guarantees.WRITES_KEPT: "An acknowledged write stays visible until it is overwritten or deleted.",
-    guarantees.DELETES_KEPT: "After an acknowledged delete, the key stays absent until it is written again.",
-    guarantees.REPLICAS_RECOVER: "Once the faults have ended, every replica runs, catches up and serves requests.",
-    guarantees.READS_CURRENT: "A read returns the latest write that was acknowledged before the read began, or a newer one.",
-    guarantees.TRANSACTIONS_ISOLATED: "Transactions show only the anomalies that their isolation level allows.",
-    guarantees.ASSERTIONS_HOLD: "The assertions of the description hold after the recovery.",
-    guarantees.LIMITS_MET: "The system stays within the limits of the campaign.",
-}
-_ANY_EXPECTATION = "The results can be explained by executing the requests one after the other."
 _SKIPPED_NUMBERS = " The skipped numbers are faults that were scheduled for another time, or had no effect."
 _ACTION_BY_KIND = {
     CRASH: "kill {} with SIGKILL",
@@ -58,8 +48,7 @@ _DESIGN_BY_ANOMALY = {
 class RunExcerpt(NamedTuple):
     """The part of a run's report that shows a finding."""
 
-    run: str
-    """The name of the run's directory."""
+    result: RunResult
     view: FindingView
     messages: FindingMessages
     flows: object | None
@@ -86,6 +75,8 @@ class AnalyzedFinding:
     """Whether ordinary output follows that error."""
     trace: str = ""
     proof: RunExcerpt | None = None
+    stored: StoredSetup = field(default_factory=StoredSetup)
+    """The set-up of the run with the proof."""
     design: str = ""
     """The sentence that names the line with which the behavior can be declared as intended."""
     campaign: str = ""
@@ -98,11 +89,8 @@ class AnalyzedFinding:
 
     @property
     def expected(self) -> str:
-        return (
-            _ANY_EXPECTATION
-            if self.saved.is_final
-            else _EXPECTATION_BY_GUARANTEE.get(self.saved.guarantee, _ANY_EXPECTATION)
-        )
+        is_known = self.saved.guarantee and not self.saved.is_final
+        return f"The search required that {self.saved.guarantee}." if is_known else ""
 
     @property
     def crash_points(self) -> list[str]:
@@ -216,10 +204,10 @@ def _with_proof(finding: AnalyzedFinding, run: RunDirectory, number: int) -> Ana
         view = _show_crash(finding, view, run, result.findings[number].sentence)
     finding.observed = [view.lines.headline, *view.lines.details]
     finding.pattern = result.nemesis if causes.faults else ""
-    finding.damage = _describe_loss(result) if is_loss else ""
+    finding.damage = f"In one run, {result.gone}." if is_loss and result.gone else ""
     finding.steps = [_describe_start(saved, run), *_describe_faults(causes.faults, view.ended)]
     messages = finding_messages(run, causes, read_log_lines(run.path, causes.faults))[number]
-    finding.proof = RunExcerpt(run.path.name, view, messages, read_flows(run))
+    finding.proof = RunExcerpt(result, view, messages, read_flows(run))
     return finding
 
 
@@ -237,21 +225,13 @@ def _show_crash(finding: AnalyzedFinding, view: FindingView, run: RunDirectory, 
     return replace(view, sentence=f"{exit_status}. Its log shows this:")
 
 
-def _describe_loss(result: RunResult) -> str:
-    lost = sum(lost_counts_by_key(result).values())
-    acknowledged = sum(counts.ok for name, counts in result.operations.by_function.items() if name not in READS)
-    if 0 < lost <= acknowledged:
-        return f"One run lost at least {lost:,} of its {counted(acknowledged, 'acknowledged write')}."
-    return f"In one run, {result.gone}." if result.gone else ""
-
-
 def _describe_start(saved: RealFinding, run: RunDirectory | None = None) -> str:
     choice = saved.best.choice
     replicas = run.results.replicas if run else choice.replicas
     start = f"Start {counted(replicas, 'replica')}" if isinstance(replicas, int) else "Start the replicas"
     functions = [f"`{name}`" for name in run.results.operations.by_function] if run and not saved.is_final else []
     load = f"{join_names(functions)} requests" if functions else f"the requests of the workload `{choice.workload}`"
-    return f"{start}, and let concurrent clients send {load}."
+    return f"{start}, and let the clients send {load}."
 
 
 def _describe_faults(injections: Sequence[RecordedInjection], until_ns: int) -> Iterator[str]:
@@ -274,6 +254,5 @@ def _describe_fault(fault: RecordedInjection) -> str:
     else:
         action = f"inject `{fault.fault}: {fault.description}`" + (f", aimed at {targets}" if targets else "")
     position = f", {fault.held.position}" if fault.held else ""
-    ending = "and the restart follows" if kind_of_injection(fault) in (CRASH, POWER_LOSS) else "which ends"
-    end = f", {ending} at {fault.healing_at / 1e9:.1f} s" if fault.healing_at is not None else ""
+    end = f", which ends at {fault.healing_at / 1e9:.1f} s" if fault.healing_at is not None else ""
     return f"At {fault.began / 1e9:.1f} s, {action}{position}. This is {fault.fault} #{fault.number}{end}."

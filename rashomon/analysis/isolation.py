@@ -1,192 +1,118 @@
-"""The table of an SQL cluster's isolation levels: which level of the checker held under each kind of fault, and what did not.
+"""The table of an SQL cluster's isolation levels: what each must satisfy, its commits, and the anomalies that were seen.
 
-It adds up the `parts` that the `isolation` checker has stored for each run.
+It adds up the `parts` that the `isolation` checker has stored for each run. It never names a level that held, because
+the transactions may have had no chance to violate it.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import NamedTuple
 
-from rashomon.analysis.saved_runs import find_run
 from rashomon.harness.checkers.isolation.findings import LOST_WRITE
-from rashomon.harness.checkers.isolation.models import MODEL_OF, MODELS, READ_ATOMIC, IsolationModel, strongest
-from rashomon.harness.checkers.isolation.sql_runs import PARTS, AnomalySummary, PartSummary, indexes_of, title_of_part
-from rashomon.harness.diagnosis.cell_evidence import faults_in_plural
-from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, faults_behind, in_order, kinds_of_injections
-from rashomon.harness.explore.real.state import Run
-from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.sql_levels import SQL_LEVELS, level_on_standby
+from rashomon.harness.checkers.isolation.sql_runs import PARTS, PartSummary, indexes_of, title_of_part
+from rashomon.harness.history.sql_levels import SQL_LEVELS, level_of_key, level_on_standby
 from rashomon.harness.report.pictures.finding import FindingView, read_findings
-from rashomon.harness.report.run_directory import RunDirectory, read_results, read_run_directory
-from rashomon.harness.text import join_names
-
-_MIN_TRANSACTIONS = 50
-"""With fewer transactions, the absence of an anomaly means too little."""
-_SHOWN = [model for model in MODELS if model.level >= READ_ATOMIC or not model.order]
-"""The `strong` variants of weaker levels would mislead, because they allow stale reads."""
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.text import counted, join_names
 
 
-class Setting(NamedTuple):
-    """A column of the table."""
+class SeenAnomaly(NamedTuple):
+    """A proof in a run."""
+
+    name: str
+    is_allowed: bool
+    result: RunResult
+    number: int
+    """The index among the run's findings, or else among its allowed anomalies."""
+    length: int
+    """The number of transactions in the proof."""
+
+    @property
+    def view(self) -> FindingView:
+        return read_findings(self.result.checks, [], [], 0, self.is_allowed)[self.number]
+
+
+@dataclass
+class LevelRow:
+    """One level, either on the primary alone or with the reads on standbys."""
 
     level: str
     has_standby_reads: bool
+    required: str
+    commits: int = 0
+    """Of transactions that write, or else of the reads on standbys."""
+    anomalies: list[SeenAnomaly] = field(default_factory=list)
 
-    def __str__(self) -> str:
+    @property
+    def title(self) -> str:
         return title_of_part(self.level, self.has_standby_reads)
 
+    @property
+    def counted_commits(self) -> str:
+        return counted(self.commits, f"{'read-only' if self.has_standby_reads else 'writing'} transaction")
 
-@dataclass
-class SeenAnomaly:
-    name: str
-    setting: Setting
-    rules_out: list[IsolationModel]
-    kinds: list[str]
-    is_allowed: bool
-    run: str
-    view: FindingView
+    def examples(self, is_allowed: bool) -> list[SeenAnomaly]:
+        """Return the shortest proof of each violation, or else of each allowed anomaly."""
+        ordered = sorted(self.anomalies, key=lambda seen: (seen.is_allowed, seen.length), reverse=True)
+        best_by_name = {seen.name: seen for seen in ordered}
+        return [seen for _, seen in sorted(best_by_name.items()) if seen.is_allowed == is_allowed]
 
     @property
-    def anchor(self) -> str:
-        return f"{self.name} at {self.setting}".replace(" ", "-")
-
-
-@dataclass
-class LevelCell:
-    satisfied: set[IsolationModel] = field(default_factory=set)
-    """The models that some run with enough transactions has satisfied."""
-    anomalies: list[SeenAnomaly] = field(default_factory=list)
-    runs: set[str] = field(default_factory=set)
-
-    @property
-    def held(self) -> list[str]:
-        broken = {model for anomaly in self.anomalies for model in anomaly.rules_out}
-        remaining = (model for model in self.satisfied if not any(map(model.implies, broken)))
-        return [model.name for model in sorted(strongest(remaining), reverse=True)]
-
-    @property
-    def distinct_anomalies(self) -> list[SeenAnomaly]:
-        return list({anomaly.name: anomaly for anomaly in reversed(self.anomalies)}.values())[::-1]
-
-
-@dataclass
-class LevelTable:
-    required_by_setting: dict[Setting, str] = field(default_factory=dict)
-    anomalies: list[SeenAnomaly] = field(default_factory=list)
-    _cells: dict[tuple[Setting, str], LevelCell] = field(default_factory=lambda: defaultdict(LevelCell))
-
-    def settings(self, has_standby_reads: bool) -> list[Setting]:
-        possible = (Setting(level, has_standby_reads) for level in SQL_LEVELS)
-        return [setting for setting in possible if setting in self.required_by_setting]
-
-    @property
-    def kinds(self) -> list[str]:
-        return in_order([*(kind for _, kind in self._cells), *(kind for seen in self.anomalies for kind in seen.kinds)])
-
-    def cell(self, setting: Setting, kind: str) -> LevelCell:
-        """An anomaly that needs no fault counts under every fault, and one on the primary also with standbys.
-
-        One under another fault is listed last if it has kept this cell's runs from confirming a level.
-        """
-        own = self._cells.get((setting, kind), LevelCell())
-        related = [seen for seen in self.anomalies if seen.setting in (setting, Setting(setting.level, False))]
-        direct = [seen for seen in related if kind in seen.kinds or (NO_FAULT in seen.kinds and own.runs)]
-        decided = own.satisfied.union(*(seen.rules_out for seen in direct))
-        masking = [seen for seen in related if seen.run in own.runs and decided.isdisjoint(seen.rules_out)]
-        return LevelCell(own.satisfied, direct + masking, own.runs)
-
-    @property
-    def allowed(self) -> list[SeenAnomaly]:
-        """One proof of each allowed anomaly in each column: the shortest of those that need no fault, if there is one."""
-        candidates = [anomaly for anomaly in self.anomalies if anomaly.is_allowed]
-        candidates.sort(key=lambda anomaly: (NO_FAULT not in anomaly.kinds, len(anomaly.view.operations)))
-        best = {anomaly.anchor: anomaly for anomaly in reversed(candidates)}.values()
-        return sorted(best, key=lambda seen: (seen.setting.has_standby_reads, SQL_LEVELS.index(seen.setting.level)))
-
-    def sentences(self) -> Iterator[str]:
-        """Yield what each level comes to under all faults together, and then what `allowed` means."""
-        for level in SQL_LEVELS:
-            alone, with_standbys = (self._result(Setting(level, has_reads)) for has_reads in (False, True))
-            actual = f", which run at {level_on_standby(level)}" if level_on_standby(level) != level else ""
-            if alone and alone == with_standbys and not actual:
-                yield f"At {level}, {alone}, also with reads on standbys."
-            elif alone:
-                standbys = f" With reads on standbys{actual}, {with_standbys}." if with_standbys else ""
-                yield f"At {level}, {alone}.{standbys}"
-        if self.allowed:
-            yield "An allowed anomaly occurred, but is no violation, because the required level permits it."
-
-    def _result(self, setting: Setting) -> str:
-        if setting not in self.required_by_setting:
-            return ""
-        cells = [self.cell(setting, kind) for kind in self.kinds]
-        whole = LevelCell({model for cell in cells for model in cell.satisfied})
-        whole.anomalies = [anomaly for cell in cells for anomaly in cell.anomalies]
-        kinds = in_order(kind for seen in whole.anomalies if not seen.is_allowed for kind in seen.kinds)
-        faults = "" if NO_FAULT in kinds else f" under {join_names(list(map(faults_in_plural, kinds)))}"
+    def sentence(self) -> str:
+        opening = f"At {self.level}, which must be {self.required}"
+        if self.has_standby_reads:
+            opening = f"With reads on standbys, which run at {level_on_standby(self.level)} and must be {self.required}"
         lists = [
-            f"{label}: {join_names(names)}"
-            for label, is_allowed in ((f"violation{faults}", False), ("allowed", True))
-            if (names := sorted({seen.name for seen in whole.anomalies if seen.is_allowed == is_allowed}))
+            f"{label}: {join_names([seen.name for seen in examples])}."
+            for label, is_allowed in (("Violation", False), ("Allowed", True))
+            if (examples := self.examples(is_allowed))
         ]
-        result = f"{join_names(whole.held)} held" if whole.held else "no level was confirmed"
-        return f"{result} ({'; '.join(lists)})" if lists else result
+        return f"{opening}, {self.counted_commits} committed. {' '.join(lists) or self.no_anomaly}"
 
-    def add(self, run: RunDirectory) -> None:
-        injections = find_injections(run.events)
-        for part in run.results.statistics("isolation")[PARTS]:
-            setting = Setting(part["level"], part["has_standby_reads"])
-            self.required_by_setting[setting] = part["required"]
-            seen = [_seen_anomaly(run, injections, setting, summary) for summary in part["anomalies"]]
-            on_primary = Setting(setting.level, False)
-            known = [(other.view, other.rules_out) for other in self.anomalies if other.setting == on_primary]
-            self.anomalies += [own for own in seen if own and (own.view, own.rules_out) not in known]
-            if run.results.verdict != "unknown" and part["transactions"] >= _MIN_TRANSACTIONS:
-                self._add_evidence(run.path.name, setting, part, injections)
-
-    def _add_evidence(
-        self, run: str, setting: Setting, part: PartSummary, injections: Sequence[RecordedInjection]
-    ) -> None:
-        """What a whole run satisfies, its time before the first fault satisfies too."""
-        survived = [fault for fault in injections if fault.had_effect and fault.began < part["last_ns"]]
-        has_quiet_start = all(fault.began > part["first_ns"] for fault in injections)
-        for kind in (*([NO_FAULT] if has_quiet_start else []), *kinds_of_injections(survived)):
-            cell = self._cells[setting, kind]
-            cell.satisfied.update(
-                model for model in _SHOWN for name in part["strongest"] if MODEL_OF[name].implies(model)
-            )
-            cell.runs.add(run)
+    @property
+    def no_anomaly(self) -> str:
+        return f"No {'further ' if self.has_standby_reads else ''}anomaly was seen."
 
 
-def _seen_anomaly(
-    run: RunDirectory, injections: Sequence[RecordedInjection], setting: Setting, summary: AnomalySummary
-) -> SeenAnomaly | None:
-    """A run does not keep the proof of an anomaly that a lost write explains, so that write takes its place."""
-    proofs = [
-        (is_allowed, number, finding)
-        for is_allowed, findings in ((False, run.results.findings), (True, run.results.allowed))
-        for number, finding in enumerate(findings)
-    ]
-    own = [proof for proof in proofs if indexes_of(proof[2]) == summary["operations"]]
-    for is_allowed, number, finding in own or [proof for proof in proofs if proof[2].anomaly == LOST_WRITE]:
-        view = read_findings(run.results.checks, [], injections, 0, is_allowed)[number]
-        kinds = kinds_of_injections(faults_behind(injections, view.began, view.ended)) or [NO_FAULT]
-        rules_out = [MODEL_OF[name] for name in summary["rules_out"]]
-        return SeenAnomaly(finding.anomaly, setting, rules_out, kinds, is_allowed, run.path.name, view)
-    return None
-
-
-def table_of_levels(runs: Sequence[Run], directory: Path) -> LevelTable | None:
-    """Return None unless the runs are those of a system with an `sql` section."""
-    table = LevelTable()
-    for path in filter(None, (find_run(directory, run.folder) for run in runs)):
+def table_of_levels(results: Sequence[RunResult]) -> list[LevelRow]:
+    """Return the rows from the weakest level to the strongest. There are none unless the system has an `sql` section."""
+    row_by_setting: dict[tuple[int, bool, str], LevelRow] = {}
+    for result in results:
         with suppress(Exception):  # the files of a run may contain anything
-            statistics = read_results(path, []).statistics("isolation")
-            if PARTS in statistics:
-                table.add(read_run_directory(path))
-    return table if table.required_by_setting else None
+            for part in result.statistics("isolation").get(PARTS, ()):
+                row = LevelRow(part["level"], part["has_standby_reads"], part["required"])
+                row = row_by_setting.setdefault((SQL_LEVELS.index(row.level), row.has_standby_reads, row.required), row)
+                row.commits += part["transactions"]
+                row.anomalies += _anomalies_of(part, result)
+    return [row_by_setting[setting] for setting in sorted(row_by_setting)]
+
+
+def level_sentences(rows: Sequence[LevelRow]) -> list[str]:
+    """Return a paragraph for each level."""
+    paragraphs = (" ".join(row.sentence for row in rows if row.level == level) for level in SQL_LEVELS)
+    return list(filter(None, paragraphs))
+
+
+def _anomalies_of(part: PartSummary, result: RunResult) -> Iterator[SeenAnomaly]:
+    """Yield the proofs of a part, for standbys without those that need only the primary.
+
+    A lost write is found by the final reads, and belongs to the level of its key.
+    """
+    statistics = result.statistics("isolation")
+    proofs = [summary["operations"] for summary in part["anomalies"]]
+    lost_keys = statistics.get("gone", {}).get("by_key", ())
+    has_loss = any((level_of_key(key) or part["level"]) == part["level"] for key in lost_keys)
+    if part["has_standby_reads"]:
+        on_primary = (other for other in statistics[PARTS] if not other["has_standby_reads"])
+        known = [summary["operations"] for other in on_primary for summary in other["anomalies"]]
+        proofs = [proof for proof in proofs if proof not in known]
+        has_loss = False
+    for is_allowed, findings in ((False, result.findings), (True, result.allowed)):
+        for number, finding in enumerate(findings):
+            if finding.checker == "isolation" and (
+                indexes_of(finding) in proofs or (has_loss and finding.anomaly == LOST_WRITE)
+            ):
+                yield SeenAnomaly(finding.anomaly, is_allowed, result, number, len(finding.operations))

@@ -60,12 +60,14 @@ def _hide_in_table(table: ConsistencyTable, analysis: Analysis) -> ConsistencyTa
 
 def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterator[SectionPart]:
     setup = analysis.system_of(finding).setup
-    yield SectionPart("Version", f"`{setup.name}`, {setup.version.text or 'version unknown'}")
-    if setup.start_lines and not setup.is_builtin:
-        yield SectionPart("Set-up", "", "\n\n".join(filter(None, [setup.start_lines, setup.client_lines])).splitlines())
+    stored = finding.stored
+    yield SectionPart("Version", f"`{stored.name or setup.name}`, {stored.version or 'version not stored'}")
+    if stored.description and not setup.is_builtin:
+        yield SectionPart("Set-up", f"`{setup.file_name}`, as stored with the run", stored.description.splitlines())
     steps = [f"{number}. {step}" for number, step in enumerate(finding.steps, 1)]
     yield SectionPart("Steps", " ".join(finding.crash_points), [step.replace("`", "") for step in steps])
-    yield SectionPart("Expected", finding.expected)
+    if finding.expected:
+        yield SectionPart("Expected", finding.expected)
     facts = finding.proof.view.facts if finding.proof else ()
     observed = (
         [*facts, *finding.observed, *finding.trace.splitlines()] if finding.trace else [*finding.observed, *facts]

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from rashomon.analysis.secrets import Secrets, looks_random
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.explore.real.programs import is_code
+from rashomon.harness.files import is_code
 from rashomon.harness.systems.start_lines.env_file import ENV_FILE, read_env_file
 from rashomon.secrets.redact import redact_known
 from rashomon.secrets.set_up import CONFIGURATION, existing_files, learn_description

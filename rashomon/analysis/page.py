@@ -18,7 +18,6 @@ from rashomon.analysis.availability import READS, WRITES, ServiceGap, position_o
 from rashomon.analysis.saved_runs import find_run, split_case
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.sentences import circumstances, opening_paragraphs, title_of
-from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.history.values import visible
 from rashomon.harness.report.render import environment, policy, style
@@ -90,7 +89,6 @@ def _environment() -> Environment:
         "counted": counted,
         "letter": lambda index: chr(ord("A") + index),
         "median_wait": _median_wait,
-        "no_fault": NO_FAULT,
         "position_of": position_of,
         "split_case": split_case,
     }

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from rashomon.analysis.analysis import Analysis, SystemAnalysis
 from rashomon.analysis.findings import AnalyzedFinding
+from rashomon.analysis.isolation import level_sentences
 from rashomon.analysis.matrix import OPEN_STATES
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.cell_evidence import faults_in_plural
@@ -15,10 +16,9 @@ from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, in_order
 from rashomon.harness.text import capitalize, counted, join_names
 
 _MAX_FINDINGS = 8
-_PAST_TENSE = {"are": "were", "recover": "recovered", "hold": "held", "arrive": "arrived"}
 _SENTENCE_BY_DOUBT = {
     "missing": "data was missing {}, but the run did not wait long enough to prove a loss.",
-    "silent": "a replica never served again {}.",
+    "silent": "a replica did not serve again before the end of a run {}.",
 }
 
 
@@ -40,12 +40,17 @@ def title_of(analysis: Analysis) -> str:
 
 
 def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
-    """Return what was tested and required, what broke, and what held."""
+    """Return what was tested and required, what broke, and where no violation was seen."""
 
     def name_of(system: SystemAnalysis) -> str:
         return f"`{system.setup.name}`" if len(analysis.systems) > 1 else ""
 
     paragraphs = [Paragraph(" ".join(_describe_search(analysis)))]
+    names_by_version: dict[str, list[str]] = {}
+    for system in (system for system in analysis.systems if system.setup.stored.version):
+        names_by_version.setdefault(system.setup.stored.version, []).append(name_of(system))
+    for version, names in names_by_version.items():
+        paragraphs.append(Paragraph(f"Version{f' of {join_names(names)}' if names[0] else ''}: {version}."))
     for finding in analysis.findings[:_MAX_FINDINGS]:
         paragraphs.append(Paragraph(_describe_finding(finding, name_of(analysis.system_of(finding))), finding))
     if (more := len(analysis.findings) - _MAX_FINDINGS) > 0:
@@ -54,7 +59,7 @@ def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
     for system in analysis.systems:
         if system.levels:
             opening = f"The isolation levels of {name_of(system)}:" if name_of(system) else ""
-            paragraphs += map(Paragraph, [opening, *system.levels.sentences()])
+            paragraphs += map(Paragraph, [opening, *level_sentences(system.levels)])
     differences = [
         f"whether {join_names(guarantees)} {circumstances(kinds)}"
         for kinds, guarantees in _by_kinds(analysis.matrix.differences).items()
@@ -84,17 +89,9 @@ def _describe_finding(finding: AnalyzedFinding, system: str) -> str:
 
 def _describe_search(analysis: Analysis) -> Iterator[str]:
     state = analysis.state
-    names_by_version: dict[str, list[str]] = {}
-    for system in analysis.systems:
-        names_by_version.setdefault(system.setup.version.brief, []).append(f"`{system.setup.name}`")
-    products = [
-        f"{join_names(names)} ({version})" if version else join_names(names)
-        for version, names in names_by_version.items()
-    ]
+    names = [f"`{system.setup.name}`" for system in analysis.systems]
     effort = f"{counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} minutes"
-    yield f"Rashomon tested {join_names(products) or 'nothing'} with concurrent clients, in {effort}."
-    if kinds := [row.kind for row in analysis.matrix.rows if row.kind != NO_FAULT and not row.is_untested]:
-        yield f"It injected {join_names(list(map(faults_in_plural, kinds)))}."
+    yield f"Rashomon tested {join_names(names) or 'nothing'} in {effort}."
     tables = analysis.matrix.tables
     required = [
         row.guarantee for table in tables for row in table.rows if all(cell.state != "measured" for cell in row.cells)
@@ -106,7 +103,7 @@ def _describe_search(analysis: Analysis) -> Iterator[str]:
 
 
 def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
-    """Yield the sentences about what held, and about what is open."""
+    """Yield the sentences about the cells without a violation, and about what is open."""
     tally = system.tally
     within = f" in {name}" if name else ""
     if not system.findings and tally.verdict == "valid":
@@ -116,13 +113,10 @@ def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
     if system.table is None:
         return
     cells = [cell for row in system.table.rows for cell in row.cells]
-    tested = {cell.faults for cell in cells if cell.state != "not tested"}
     opening = f"in {name}, " if name and system.findings else ""
     for kinds, guarantees in _by_kinds(_kinds_by_guarantee(system.table, "held")).items():
-        faults = [kind for kind in kinds if kind != NO_FAULT]
-        is_complete = len(faults) > 1 and set(kinds) == tested
-        where = "under every kind of fault that was tested" if is_complete else circumstances(faults or kinds)
-        yield capitalize(f"{opening}{join_names(list(map(_in_past_tense, guarantees)))} {where}.")
+        quoted = join_names([f"“{guarantee}”" for guarantee in guarantees])
+        yield capitalize(f"{opening}{quoted} showed no violation {circumstances(kinds)}.")
         opening = ""
     for state, sentence in _SENTENCE_BY_DOUBT.items():
         if affected := in_order(kind for own in _kinds_by_guarantee(system.table, state).values() for kind in own):
@@ -138,10 +132,6 @@ def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
         unsettled = [row.guarantee for row in system.table.rows if all(cell.state in OPEN_STATES for cell in row.cells)]
         if unsettled and len(unsettled) < len(system.table.rows):
             yield f"It has none at all on whether {join_names(unsettled)}."
-
-
-def _in_past_tense(guarantee: str) -> str:
-    return " ".join(_PAST_TENSE.get(word, word) for word in guarantee.split())
 
 
 def _kinds_by_guarantee(table: ConsistencyTable, state: str) -> dict[str, list[str]]:

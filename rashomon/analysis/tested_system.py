@@ -7,33 +7,24 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 import yaml
 
 from rashomon.analysis.named_files import NamedFile, read_named_files
 from rashomon.analysis.secrets import Secrets
-from rashomon.analysis.version import ProductVersion, version_of
+from rashomon.analysis.stored_setup import StoredSetup, shown_yaml
 from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.compose.format import Project, as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.text import join_names
-from rashomon.secrets.names import can_be_secret, is_secret_name
 from rashomon.secrets.redact import learn_secrets
-from rashomon.secrets.set_up import PROSE_KEYS, learn_data, names_variables
-from rashomon.secrets.text import HIDDEN
-
-_SCRIPT_KEYS = ("setup", "prepare", "run", "kinds", "assemble", "compose", "replicas", "addresses")
-_SHELL_KEYS = ("start", "run", "restart", "after_each_start", "setup", "prepare", "assemble", "ready", "recover")
-_REQUEST_KEYS = ("session", "run", "request", "body")
-_COMMENT_LINE = re.compile(r"^[ \t]*#(?!!).*\n?", re.MULTILINE)
+from rashomon.secrets.set_up import learn_data
 
 
 @dataclass
@@ -44,15 +35,10 @@ class TestedSystem:
 
     name: str
     """The name with the options that the campaign sets."""
-    version: ProductVersion = field(default_factory=ProductVersion)
+    stored: StoredSetup = field(default_factory=StoredSetup)
+    """What the latest run has stored."""
     is_builtin: bool = False
     file_name: str = ""
-    introduction: str = ""
-    """The text under the description's key `description`."""
-    description: str = ""
-    """The description as YAML, without comments."""
-    start_lines: str = ""
-    client_lines: str = ""
     files: Sequence[NamedFile] = ()
     untried_patterns: Sequence[str] = ()
     patterns_by_skip_reason: Mapping[str, Sequence[str]] = field(default_factory=dict)
@@ -65,10 +51,7 @@ class TestedSystem:
     def title(self) -> str:
         """The product's name and its version number, followed by the options."""
         product, has_options, options = self.name.partition("(")
-        version = self.version.brief
-        names_other_product = self.version.number and version[:1].isupper() and product.lower() not in version.lower()
-        words = [f"{product}:", version] if names_other_product else [product, self.version.number]
-        return " ".join(filter(None, [*words, has_options + options]))
+        return " ".join(filter(None, [product, self.stored.number_of(product), has_options + options]))
 
     @property
     def withheld_files(self) -> list[str]:
@@ -76,7 +59,7 @@ class TestedSystem:
 
 
 def describe_systems(search: Search) -> tuple[list[TestedSystem], Secrets]:
-    """Return the set-up of each system, and the secrets in all of them. This runs their `version` commands."""
+    """Return the set-up of each system, and the secrets in all of them."""
     secrets = Secrets()
     learn_secrets(names=[subject.short_name for subject in search.subjects])
     files = [_learn_secrets(search, number, secrets) for number in range(len(search.plans))]
@@ -129,16 +112,7 @@ def _describe(search: Search, number: int, files: Sequence[NamedFile], secrets: 
         if finding.subject == number and finding.guarantee == READS_CURRENT
         if (sentence := suggest_eventual_consistency(subject.case(finding.best.choice), finding.anomalies))
     }
-    spec = subject.cases[0].system
-    system = make_system(spec.name, spec.options)
-    if (path := subject.description_file) and isinstance(system, ExternalSystem):
-        data = without_secrets(yaml.safe_load(path.read_text("utf-8")), secrets)
-        tested.version = version_of(system)
-        tested.file_name = path.name
-        tested.introduction = str(data.get("description", ""))
-        tested.description = _as_yaml(data)
-        tested.start_lines = _start_lines(data)
-        tested.client_lines = "\n".join(_client_lines(data))
+    tested.file_name = subject.description_file.name if subject.description_file else ""
     return tested
 
 
@@ -147,7 +121,7 @@ def _limits(plan: Plan) -> Iterator[str]:
     if subject.system.is_attached:
         yield "The cluster was already running, so faults affected only the links between clients and replicas."
     else:
-        yield "The replicas of each run shared one machine, so they had one disk and almost no network delay."
+        yield "The replicas of each run shared one machine, so they had one disk, and their links were fast between faults."
     lowered = [
         f"`{name}: {value}`" for name, value in subject.search_options.items() if name not in subject.system_options
     ]
@@ -155,64 +129,7 @@ def _limits(plan: Plan) -> Iterator[str]:
         yield f"To reach rare code sooner, the search changed the defaults to {join_names(lowered)}."
 
 
-def without_secrets(data: Any, secrets: Secrets, name: str = "") -> Any:
-    """Return parsed YAML without the secrets in its strings, and without the comments in its scripts."""
-    if names_variables(name):
-        return data
-    if isinstance(data, dict):
-        inherits = name in PROSE_KEYS
-        return {key: without_secrets(value, secrets, name if inherits else str(key)) for key, value in data.items()}
-    if isinstance(data, list):
-        return [without_secrets(item, secrets, name) for item in data]
-    is_literal = type(data) in (str, int) and not re.search(r"\$\{?[A-Z]|\{\w+\}", str(data))
-    if is_secret_name(name) and is_literal and can_be_secret(str(data), name):
-        return HIDDEN
-    if not isinstance(data, str):
-        return data
-    if name in PROSE_KEYS:
-        return secrets.hide(data)
-    hide = secrets.hide_in_command if name in _SHELL_KEYS else secrets.hide_in_script
-    return hide(_COMMENT_LINE.sub("", data))
-
-
-def _start_lines(data: Mapping[str, Any]) -> str:
-    if lines := data.get("start"):
-        return "\n".join(map(_as_typed, lines))
-    return _as_yaml({key: data[key] for key in _SCRIPT_KEYS if key in data})
-
-
-def _as_typed(line: str | Mapping[str, Any]) -> str:
-    """Return a start line as it is typed in a shell, where a server has to run in the background."""
-    if isinstance(line, str):
-        return line
-    command = line["run"].rstrip()
-    is_foreground = (line.get("ports") or line.get("starts")) and not (line.get("background") or command.endswith("&"))
-    return f"{command} &" if is_foreground else command
-
-
-def _client_lines(data: Mapping[str, Any]) -> Iterator[str]:
-    for name, operation in (data.get("http") or data.get("command") or {}).get("operations", {}).items():
-        parts = [operation[key] for key in _REQUEST_KEYS if key in operation] if isinstance(operation, dict) else []
-        words = [part if isinstance(part, str) else _as_yaml(part) for part in parts or [operation]]
-        yield f"{name + ':':8} {'  '.join(words)}".replace("$$", "$")
-
-
-class _Dumper(yaml.SafeDumper):
-    """Writes scripts as blocks, and repeats shared values instead of naming them."""
-
-    def ignore_aliases(self, data: Any) -> bool:
-        return True
-
-    def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
-        return super().represent_scalar(tag, value, "|" if "\n" in value else style)
-
-
-def _as_yaml(data: Any) -> str:
-    text = yaml.dump(data, Dumper=_Dumper, sort_keys=False, default_flow_style=None, allow_unicode=True, width=10_000)
-    return text.removesuffix("...\n").strip()
-
-
 def campaign_text(text: str, system: TestedSystem, secrets: Secrets) -> str:
     """Return a finding's campaign without secrets, for a directory that also has the description."""
-    text = _as_yaml(without_secrets(yaml.safe_load(text), secrets))
+    text = shown_yaml(text, secrets)
     return re.sub(rf"[^\s{{'\"]*/(?={re.escape(system.file_name)})", "", text) if system.file_name else text

@@ -42,6 +42,10 @@ from rashomon.harness.systems.compose.roles import database_of
 from rashomon.harness.systems.start_lines.lines import likely_ports_of_replicas, replica_lines
 from rashomon.start_files.procfile import has_start_lines
 
+_NO_VERSION = (
+    "{}.yaml has no `version`: add a command that prints the product's version, so that each run can store it."
+)
+
 
 class _ClientKind(click.Choice):  # type: ignore[type-arg]
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
@@ -209,7 +213,8 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
     """Write the description, the client and the campaign, and print the next steps. If the description `is_tried`, its
     cluster has already been started.
     """
-    texts = {f"{name}.yaml": HEADING + as_yaml(start.keys | _version_key(start, client)) + client.keys}
+    version = _version_key(start, client)
+    texts = {f"{name}.yaml": HEADING + as_yaml(start.keys | version) + client.keys}
     if client.code:
         texts[f"{name}_client.py"] = client.code
     texts[f"break-{name}.yaml"] = f"systems: {name}.yaml\n{client.workloads}{start.campaign}"
@@ -227,6 +232,7 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
         *measured,
         *restarts.sentences,
         *warnings,
+        *(() if version or compose else [_NO_VERSION.format(name)]),
         *client.missing,
     ):
         click.echo(sentence)
@@ -245,7 +251,7 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
 
 
 def _version_key(start: ReplicaSetup, client: NewClient) -> dict[str, str]:
-    from rashomon.analysis.version import propose_version_command  # slow to import
+    from rashomon.harness.runs.product_version import propose_version_command  # slow to import
 
     indexes = (index for replica, index in replica_lines(start.lines).items() if replica not in client.unserved)
     script = next((start.lines[index].run for index in indexes), start.keys.get("run", ""))

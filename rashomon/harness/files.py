@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import secrets
 import sys
 import tempfile
@@ -18,6 +19,9 @@ from rashomon.harness.errors import BadInput
 PACKAGE_DIRECTORY = Path(__file__).parents[1]
 """The directory of the package `rashomon`, in a checkout or wherever it is installed."""
 _MAX_SOCKET_PATH_BYTES = 100
+_CODE_SUFFIX = re.compile(
+    r"\.(beam|c|cc|[cm]?js|class|clj|cpp|cs|dll|erl|exs?|go|h|hpp|hs|jar|java|kt|lua|ml|php|pl|py|rb|rs|scala|sh|so|ts|zig)"
+)
 
 
 @contextmanager
@@ -147,3 +151,11 @@ def short_socket_path(path: Path) -> Iterator[str]:
         with tempfile.TemporaryDirectory(dir="/tmp") as short:  # the TMPDIR of macOS is long
             Path(short, "link").symlink_to(path.parent.absolute())
             yield f"{short}/link/{path.name}"
+
+
+def is_code(path: Path) -> bool:
+    """Return whether a file has the suffix of code, or is executable and has no suffix."""
+    with suppress(OSError):
+        is_program = _CODE_SUFFIX.fullmatch(path.suffix) is not None if path.suffix else os.access(path, os.X_OK)
+        return is_program and path.is_file()
+    return False

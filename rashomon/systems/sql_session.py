@@ -25,6 +25,13 @@ from rashomon.systems.sql_statements import definitions, parse_value, statements
 TABLES = table_names(f"rashomon_{secrets.token_hex(4)}")
 """One process has all clients of a cluster. Its tables have their own names, because a database may outlive the cluster."""
 _READ_ONLY_TRANSACTION = "25006"
+_VERSION_EXPRESSIONS = {
+    "postgresql": {
+        "server": "version()",
+        "extensions": "string_agg(extname || ' ' || extversion, ', ') FROM pg_extension WHERE extname <> 'plpgsql'",
+    },
+    "mysql": {"server": "CONCAT(version(), ' (', @@version_comment, ')')"},
+}
 _connection_numbers: dict[str, Iterator[int]] = defaultdict(itertools.count)
 
 
@@ -206,6 +213,11 @@ class SqlSession(ABC):
             with suppress(Rejected):
                 rows += self.execute(query).rows
         return str(rows or self.host)
+
+    def versions(self, _key: str) -> dict[str, str]:
+        """Return the server's answers about its product, for `results.json`."""
+        answers = {name: self._value_of(expression) for name, expression in _VERSION_EXPRESSIONS[self.scheme].items()}
+        return {name: answer for name, answer in answers.items() if answer}
 
     def _has_row(self, key: str) -> bool:
         return bool(self.execute(f"SELECT id FROM {TABLES[0]} WHERE id = '{key}'").rows)

@@ -1,6 +1,7 @@
 """The page and the Markdown summary of a search."""
 
 import html
+import json
 import re
 import shutil
 
@@ -13,13 +14,16 @@ from rashomon.analysis.availability import ServiceGap
 from rashomon.analysis.findings import _describe_faults
 from rashomon.analysis.issue_text import issue_text
 from rashomon.analysis.page import analysis_page
+from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.sentences import opening_paragraphs
 from rashomon.analysis.stack_trace import continues_after_error, stack_trace
+from rashomon.analysis.stored_setup import StoredSetup, read_setup, shown_yaml
 from rashomon.cli.output.analysis_files import write_analysis
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.explore.real.state import SuspectedPoints
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.job_summary import JobSummary
+from rashomon.harness.run_result import RunResult
 from rashomon.home.app import make_home_app
 from tests.support.search_runs import capable_machine  # noqa: F401
 from tests.support.staged_search import MARKUP, SECRETS, StagedSearch
@@ -40,7 +44,7 @@ def test_the_page_names_the_product_its_findings_and_its_set_up(staged):
     staged.add_stale_read()
     staged.add_crash()
     text = text_of(analysis_page(staged.analyze()))
-    assert "Rashomon tested store (Store 1.2.3)" in text
+    assert "Rashomon tested store in 2 runs" in text and "Version: Store 1.2.3 build 7." in text
     assert text.index("Finding 2, under crashes. n1 crashed. The last error in its log was ValueError") < text.index(
         "Finding 1, under"
     )
@@ -59,6 +63,55 @@ def test_a_finding_is_shown_from_the_run_that_has_its_cause(staged):
     (finding,) = analysis.findings
     assert finding.headline.endswith(": n2 answered from its own copy")
     assert f'href="../{explained.name}/report.html#proof-0"' in analysis_page(analysis)
+
+
+def markdown_of(staged):
+    return issue_text(staged.analyze(), JobSummary("title"), {0: "rashomon run finding-1.yaml"}).as_markdown("done")
+
+
+def edit_description(project, old, new):
+    path = project / "store.yaml"
+    path.write_text(path.read_text().replace(old, new))
+
+
+def test_both_files_show_every_key_of_the_stored_description(staged, tmp_path):
+    staged.add_stale_read()
+    (_, block), *_ = re.findall(r"(?s)\*\*Set-up:\*\*.*?(```+)\w*\n(.*?)\n\1", markdown_of(staged))
+    shown, stored = yaml.safe_load(block), yaml.safe_load((tmp_path / "store.yaml").read_text())
+    assert list(shown) == list(stored) and shown["http"]["operations"] == stored["http"]["operations"]
+    assert shown["options"] == {"fast": False, "passphrase": "***"}
+    assert f'<pre tabindex="0">{block}</pre>' in html.unescape(analysis_page(staged.analyze()))
+
+
+def test_a_finding_keeps_the_version_and_the_description_of_its_run(staged, tmp_path):
+    staged.add_stale_read()
+    edit_description(tmp_path, "Store 1.2.3", "Store 1.3.0")
+    staged.add_valid_run()
+    ticket = markdown_of(staged).partition("### Finding 1")[2]
+    assert "Store 1.2.3 build 7" in ticket and "echo Store 1.2.3" in ticket and "1.3.0" not in ticket
+    before, _, after = text_of(analysis_page(staged.analyze())).partition("The description at that time")
+    assert "Version: Store 1.3.0" in before and after.index("echo Store 1.2.3") < after.index("echo Store 1.3.0")
+
+
+def test_a_run_without_a_stored_version_gets_none(staged):
+    path = staged.add_stale_read() / "results.json"
+    path.write_text(json.dumps({**json.loads(path.read_text()), "versions": {}}))
+    assert "version not stored" in markdown_of(staged)
+
+
+@pytest.mark.parametrize(("name", "number"), [("redis", "7.0.15"), ("pgpool", "")])
+def test_the_title_has_no_version_of_another_program(name, number):
+    assert StoredSetup(product="Redis server v=7.0.15").number_of(name) == number
+
+
+def test_the_answers_of_an_sql_server_name_the_product(tmp_path):
+    result = RunResult(tmp_path, versions={"python": "3.11", "server": "PostgreSQL 18.6", "extensions": "citus 14.0"})
+    assert read_setup(result, "", Secrets()).version == "server: PostgreSQL 18.6; extensions: citus 14.0"
+
+
+def test_a_method_of_authentication_is_not_hidden():
+    text = "start: [initdb --auth trust -D a, initdb --auth=trust -D b, initdb -A trust]"
+    assert shown_yaml(text, Secrets()) == text
 
 
 def test_the_campaign_on_the_page_runs_next_to_the_description(staged, tmp_path):

@@ -3,11 +3,16 @@
 import pytest
 import yaml
 
+from rashomon.analysis.stored_setup import read_setup
 from rashomon.analysis.tested_system import campaign_text, describe_systems
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.explore.real.resume import new_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import make_subjects
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.directories import save_system
+from rashomon.harness.runs.product_version import product_versions
+from rashomon.harness.systems.by_name import make_system
 from tests.support.search_runs import capable_machine  # noqa: F401
 
 COMPOSE = """x-postgres: &postgres
@@ -37,6 +42,10 @@ def describe(project, compose=COMPOSE):
         (project / name).write_text(text)
     subjects = make_subjects([{"name": "pg", "systems": str(project / "pg.yaml")}])
     (setup,), secrets = describe_systems(Search(subjects, new_state(subjects, 1)))
+    (project / "run").mkdir()
+    save_system(subjects[0].cases[0], project / "run/system")
+    result = RunResult(project / "run", versions=product_versions(make_system(str(project / "pg.yaml"))))
+    setup.stored = read_setup(result, setup.file_name, secrets)
     return setup, secrets
 
 
@@ -44,14 +53,14 @@ def test_the_files_on_the_page_load_again(tmp_path, monkeypatch):
     monkeypatch.setenv("KEY_PHRASE", "open-sesame")
     setup, secrets = describe(tmp_path / "project")
     shown = {file.name: file.text for file in setup.files if file.text}
-    shown |= {"pg.yaml": setup.description, "finding.yaml": campaign_text(CAMPAIGN, setup, secrets)}
+    shown |= {"pg.yaml": setup.stored.description, "finding.yaml": campaign_text(CAMPAIGN, setup, secrets)}
     for name, text in shown.items():
         (tmp_path / name).write_text(secrets.hide(text))
     for name, text in ("compose.yaml", COMPOSE), ("pg.yaml", DESCRIPTION), ("finding.yaml", CAMPAIGN):
         assert yaml.safe_load((tmp_path / name).read_text()) == yaml.safe_load(text)
     assert load_campaign(tmp_path / "finding.yaml")
     assert setup.withheld_files == [".env", "init/"]
-    assert setup.version.text == "the image postgres:bookworm"
+    assert setup.stored.version == "programs: the image postgres:bookworm"
     assert secrets.hide("blue-heron open-sesame api_key: 123456") == "*** *** api_key: ***"
 
 

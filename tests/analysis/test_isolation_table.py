@@ -5,59 +5,59 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from rashomon.analysis.isolation import LevelTable, Setting
+import pytest
+
+from rashomon.analysis.isolation import level_sentences, table_of_levels
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
-from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.run_result import RunResult
-from tests.support.sql_histories import APPEND, READ, checked, lost_update, one_by_one
-
-SETTING = Setting("read committed", False)
+from tests.support.sql_histories import APPEND, READ, checked, in_order, lost_update, one_by_one
 
 
-def table_of(*histories, verdict="valid"):
-    table = LevelTable()
-    for number, history in enumerate(histories):
-        path = Path(f"run-{number}")
-        table.add(RunDirectory(path, RunResult(path, verdict=verdict, checks=[checked(history)]), events=history))
-    return table
+def sentences_of(*checks):
+    return level_sentences(table_of_levels([RunResult(Path("run"), checks=[check]) for check in checks]))
 
 
 def serial(count):
     return one_by_one(*(("n1", [[APPEND, f"x{number}@rc", 1]]) for number in range(count)))
 
 
-def test_a_level_holds_only_with_enough_transactions_in_a_run_with_a_verdict():
-    assert table_of(serial(50)).cell(SETTING, NO_FAULT).held == ["strict-serializable"]
-    assert table_of(serial(5)).cell(SETTING, NO_FAULT).held == []
-    assert table_of(serial(50), verdict="unknown").cell(SETTING, NO_FAULT).held == []
-    assert table_of(serial(50)).cell(SETTING, "crash").held == []
-
-
-def test_an_anomaly_of_one_run_limits_what_another_has_shown():
-    table = table_of(serial(50), lost_update("x@rc"))
-    assert list(table.sentences()) == [
-        "At read committed, strong-causal held (allowed: lost update).",
-        "An allowed anomaly occurred, but is no violation, because the required level permits it.",
+@pytest.mark.parametrize("count", [5, 50])
+def test_transactions_without_an_anomaly_credit_no_level(count):
+    assert sentences_of(checked(serial(count))) == [
+        f"At read committed, which must be read-committed, {count} writing transactions committed. No anomaly was seen."
     ]
-    assert [anomaly.name for anomaly in table.allowed] == ["lost update"]
 
 
-def test_a_lost_write_rules_out_the_levels_of_the_stale_reads_that_it_explains():
-    history = one_by_one(("n1", [[APPEND, "x@rc", 1]]), ("n1", [[READ, "x@rc", None]]))
-    check = checked(history)
+def test_the_commits_and_anomalies_of_all_runs_are_added_up():
+    assert sentences_of(checked(serial(50)), checked(lost_update("x@rc"))) == [
+        "At read committed, which must be read-committed, 52 writing transactions committed. Allowed: lost update."
+    ]
+
+
+def test_an_anomaly_that_the_required_level_forbids_is_a_violation():
+    (sentence,) = sentences_of(checked(lost_update("x@rr")))
+    assert sentence.endswith("must be snapshot-isolation, 2 writing transactions committed. Violation: lost update.")
+
+
+def test_a_lost_write_is_a_violation_at_the_level_of_its_key():
+    check = checked(
+        one_by_one(("n1", [[APPEND, "x@rc", 1]]), ("n1", [[READ, "x@rc", None]]), ("n1", [[APPEND, "y@s", 1]]))
+    )
     loss = Finding("isolation", "lost write", "An acknowledged write was lost.")
-    table = table_of(serial(50))
-    results = RunResult(Path("lossy"), verdict="violation", checks=[replace(check, findings=[loss], allowed=[])])
-    table.add(RunDirectory(results.directory, results, events=history))
-    assert list(table.sentences()) == ["At read committed, strong-session-serializable held (violation: lost write)."]
+    statistics = {**check.statistics, "gone": {"by_key": {"x@rc": 1}}}
+    lossy, other = sentences_of(replace(check, findings=[loss], allowed=[], statistics=statistics))
+    assert lossy.startswith("At read committed") and lossy.endswith("Violation: lost write.")
+    assert other.endswith("No anomaly was seen.")
 
 
-def test_each_level_has_one_line_that_names_the_level_of_the_standbys():
-    settings = [
-        Setting(level, has_reads) for level in ("read committed", "serializable") for has_reads in (False, True)
+def test_a_level_names_that_of_the_standbys_and_does_not_repeat_the_anomalies_of_the_primary():
+    transactions = [
+        ("n1", [[READ, "x@s", None], [APPEND, "y@s", 1]]),
+        ("n1", [[READ, "y@s", None], [APPEND, "x@s", 2]]),
+        ("n2", [[READ, "x@s", [2]], [READ, "y@s", [1]]]),
     ]
-    assert list(LevelTable(dict.fromkeys(settings, "")).sentences()) == [
-        "At read committed, no level was confirmed, also with reads on standbys.",
-        "At serializable, no level was confirmed. With reads on standbys, which run at repeatable read, no level was confirmed.",
+    assert sentences_of(checked(in_order(transactions, [0, 1, 0, 1, 2, 2]), standbys="read")) == [
+        "At serializable, which must be serializable, 2 writing transactions committed. Violation: write skew. "
+        "With reads on standbys, which run at repeatable read and must be snapshot-isolation, 1 read-only transaction "
+        "committed. No further anomaly was seen."
     ]

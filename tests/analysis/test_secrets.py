@@ -6,7 +6,7 @@ import pytest
 
 from rashomon.analysis.named_files import read_named_files
 from rashomon.analysis.secrets import Secrets
-from rashomon.analysis.tested_system import without_secrets
+from rashomon.analysis.stored_setup import without_secrets
 
 SECRET = "swordfish"
 

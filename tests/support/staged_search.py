@@ -11,6 +11,9 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import make_subjects
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
+from rashomon.harness.runs.directories import save_system
+from rashomon.harness.runs.product_version import product_versions
+from rashomon.harness.systems.by_name import make_system
 from tests.support.sample_run import SECOND, Fault, SampleRun
 from tests.support.search_runs import KILL_ONE, choice_of, damage, violation
 
@@ -90,7 +93,13 @@ class StagedSearch:
     def _write_run(self, violation: bool) -> Path:
         kill = Fault(1, "kill", "n1", ["n1"], SECOND // 2, SECOND)
         run = self.directory.with_name(f"run-{len(self.search.state.runs) + 1}")
-        return SampleRun(seconds=2, clients=2, keys=1, violation=violation, faults=[kill]).write(run)
+        SampleRun(seconds=2, clients=2, keys=1, violation=violation, faults=[kill]).write(run)
+        subject = self.search.subjects[0]
+        save_system(subject.cases[0], run / "system")
+        results = json.loads((run / "results.json").read_text())
+        results["versions"] = product_versions(make_system(str(subject.description_file)))
+        (run / "results.json").write_text(json.dumps(results))
+        return run
 
     def _record(self, subject: int, outcome: RunOutcome) -> None:
         options = self.search.subjects[subject].system_options

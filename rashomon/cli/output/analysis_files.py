@@ -28,6 +28,7 @@ def write_analysis(
     """Write `report.html`, and return it with the content of `summary.md`. A failure causes only a warning."""
     # These imports are slow, and only the end of a search needs them.
     from rashomon.analysis.analysis import analyze_search
+    from rashomon.analysis.isolation import level_sentences
     from rashomon.analysis.issue_text import issue_text
     from rashomon.analysis.page import ANALYSIS_FILE, analysis_page
 
@@ -39,7 +40,7 @@ def write_analysis(
         levels = [
             f"{system.setup.name}: {sentence}" if analysis.systems[1:] else sentence
             for system in analysis.systems
-            for sentence in (system.levels.sentences() if system.levels else ())
+            for sentence in level_sentences(system.levels)
         ]
         return WrittenAnalysis(write_atomically(path, analysis_page(analysis)), summary, levels)
     except Exception as error:  # the search's verdict must not depend on its page

@@ -88,6 +88,7 @@ class RunRecord:
     replayable: bool | None = None
     divergence: str | None = None
     proxy: str | None = None
+    product_versions: dict[str, str] = field(default_factory=dict)
     restart_archive: RestartArchive = field(default_factory=RestartArchive)
     recording: RecordedTraffic | None = None
     why_not_recorded: str = ""
@@ -212,7 +213,7 @@ class RunRecord:
             divergence=self.divergence,
             interactive=spec.interactive,
             proxy=self.proxy,
-            versions=versions(),
+            versions=self.product_versions | versions(),
             injections=self.injections,
             client_bug=self.client_bug,
             unmet=unmet,

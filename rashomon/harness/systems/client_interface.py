@@ -107,6 +107,10 @@ class ClientInterface(ABC):
         if self.setup_requests:
             set_up(self.setup_requests, self.methods or (), replicas, connect, seconds)
 
+    def server_versions(self, replicas: Iterable[str], connect: Callable[[], Client]) -> dict[str, str]:
+        """Return what a server says about its own version, by the name of each answer. Empty if it cannot be asked."""
+        return {}
+
     def clean_up_cluster(self, replicas: Iterable[str], connect: Callable[[], Client]) -> None:  # noqa: B027
         """Remove what `prepare_cluster` has created, through the replicas that still run."""
 

@@ -66,9 +66,9 @@ class Description(BaseModel):
     description: str = Field(default="", description="One sentence about the system, shown by `rashomon list systems`.")
     version: str = Field(
         default="",
-        description="A shell command that prints the product's version, such as `etcd --version`, for the analysis of a "
-        "search. It runs on this machine, in the directory of the description, with `$HERE`, `$PYTHON` and the options. "
-        "By default, the analysis has the name and checksum of the program, or the image of a Compose service.",
+        description="A shell command that prints the product's version, such as `etcd --version`. Each run on real replicas "
+        "stores the result. It runs on this machine, in the directory of the description, with `$HERE`, `$PYTHON` and the "
+        "options. By default, a run stores the name and checksum of the program, or the image of a Compose service.",
     )
     client: str = Field(
         default="",

@@ -30,7 +30,8 @@ from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.preliminary import PreliminaryCluster
-from rashomon.harness.explore.real.programs import digest_program, is_code, is_skipped
+from rashomon.harness.explore.real.programs import digest_program, is_skipped
+from rashomon.harness.files import is_code
 from rashomon.harness.explore.real.state import LoadedFiles
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.saved_searches import digest_file

@@ -17,6 +17,7 @@ from pathlib import Path
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.saved_searches import Digests, digest_file, digest_settings
+from rashomon.harness.files import is_code
 from rashomon.harness.report.run_directory import is_run_directory
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
@@ -25,9 +26,6 @@ from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
 
-_CODE_SUFFIX = re.compile(
-    r"\.(beam|c|cc|[cm]?js|class|clj|cpp|cs|dll|erl|exs?|go|h|hpp|hs|jar|java|kt|lua|ml|php|pl|py|rb|rs|scala|sh|so|ts|zig)"
-)
 _CACHE_MARKERS = ("CACHEDIR.TAG", "pyvenv.cfg")
 _MAX_FILES = 20_000
 
@@ -129,9 +127,3 @@ def is_skipped(directory: Path, results: Path) -> bool:
     return is_cache or directory.resolve() == results or is_run_directory(directory)
 
 
-def is_code(path: Path) -> bool:
-    """Return whether a file has the suffix of code, or is executable and has no suffix."""
-    with suppress(OSError):
-        is_program = _CODE_SUFFIX.fullmatch(path.suffix) is not None if path.suffix else os.access(path, os.X_OK)
-        return is_program and path.is_file()
-    return False

@@ -146,6 +146,10 @@ class DescribedSqlClient(ClientInterface):
                     )
                 timing.sleep(_PAUSE_SECONDS)
 
+    def server_versions(self, replicas: Iterable[str], connect: Callable[[], Client]) -> dict[str, str]:
+        outcomes = (call(connect(), replica, "versions", "") for replica in replicas)
+        return next((outcome.result for outcome in outcomes if outcome.type == "ok"), {})
+
     def clean_up_cluster(self, replicas: Iterable[str], connect: Callable[[], Client]) -> None:
         with suppress(ClusterError):  # the password is missing, which `prepare_cluster` has reported
             in_parallel(lambda replica: call(connect(), replica, "drop_tables", "", _DROP_SECONDS), list(replicas))

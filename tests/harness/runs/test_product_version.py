@@ -1,11 +1,11 @@
-"""The version of a system in an analysis."""
+"""The version of a system that each run stores."""
 
 import hashlib
 import os
 
 import pytest
 
-from rashomon.analysis.version import ProductVersion, propose_version_command, version_of, with_logged_version
+from rashomon.harness.runs.product_version import product_versions, propose_version_command
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
@@ -16,16 +16,26 @@ CHECKSUM = f"store.py with SHA-256 {hashlib.sha256(b'pass').hexdigest()[:12]}"
 @pytest.mark.parametrize(
     ("line", "version"),
     [
-        ("version: echo hello; echo Store v$release on 10.0.0.1", ProductVersion("Store v1.2.3 on 10.0.0.1", "1.2.3")),
-        ("", ProductVersion(CHECKSUM)),
-        ("version: echo 1.0; false", ProductVersion(f"{CHECKSUM}; the `version` command failed")),
+        ("version: echo hello; echo Store v$release on 10.0.0.1", {"product": "Store v1.2.3 on 10.0.0.1"}),
+        ("", {"programs": CHECKSUM}),
+        ("version: echo 1.0; false", {"product": "the `version` command failed", "programs": CHECKSUM}),
     ],
 )
 def test_the_version_comes_from_the_command_or_the_program(tmp_path, line, version):
     (tmp_path / "store.py").write_text("pass")
     client = 'http: {port: 1, operations: {read: {request: "GET /{key}", result: ""}}}'
     (tmp_path / "a.yaml").write_text(f"run: exec $PYTHON $HERE/store.py\noptions: {{release: 1.2.3}}\n{client}\n{line}")
-    assert version_of(make_system(str(tmp_path / "a.yaml"))) == version
+    assert product_versions(make_system(str(tmp_path / "a.yaml"))) == version
+
+
+def test_a_second_program_is_named_although_there_is_a_version_command(tmp_path):
+    for name in ("store.py", "router.py"):
+        (tmp_path / name).write_text("pass")
+    lines = "[{run: python3 store.py, ports: [1]}, {run: runuser -u db -- python3 router.py, ports: [2]}]"
+    client = 'http: {port: [1, 2], operations: {read: {request: "GET /{key}", result: ""}}}'
+    (tmp_path / "a.yaml").write_text(f"start: {lines}\n{client}\nversion: echo Store 1.0")
+    programs = product_versions(make_system(str(tmp_path / "a.yaml")))["programs"]
+    assert programs == f"{CHECKSUM} and {CHECKSUM.replace('store', 'router')}"
 
 
 @pytest.mark.parametrize(
@@ -33,7 +43,10 @@ def test_the_version_comes_from_the_command_or_the_program(tmp_path, line, versi
     [
         ("A=1 exec server --port 1", "server --version"),
         ("runuser -u db -- server -l log start", "server --version"),
+        ("exec /usr/sbin/runuser --user db -- server -c a=1", "server --version"),
+        ("runuser -l db -c 'exec server --port 1'", "server --version"),
         ("sudo -u db server", "server --version"),
+        ("sudo -H -u db env A=1 server -c a.conf", "server --version"),
         ("su db -c 'server --port 1'", "server --version"),
         ("silent", ""),
         ("./server", ""),
@@ -65,17 +78,3 @@ def test_an_installed_program_is_found_by_its_path_or_by_a_line_that_extends_the
 @pytest.mark.parametrize("path", sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")), ids=lambda path: path.stem)
 def test_a_built_in_system_has_a_version_command(path):
     assert load_external_system(str(path)).description.version
-
-
-@pytest.mark.parametrize(
-    ("log", "brief"),
-    [
-        ("LOG:  starting PostgreSQL 15.20 (Debian 15.20-0) on x86_64", "PostgreSQL 15.20"),
-        ("[Note] mariadbd: ready for connections.\nVersion: '10.11.6-MariaDB'", "mariadbd 10.11.6"),
-        ("listening", "the image db:1"),
-    ],
-)
-def test_an_sql_server_logs_its_version(tmp_path, log, brief):
-    (tmp_path / "logs").mkdir()
-    (tmp_path / "logs/n1.log").write_text(log)
-    assert with_logged_version(ProductVersion("the image db:1"), tmp_path).brief == brief

@@ -1,4 +1,7 @@
-"""Determines the version of a system: from the description's `version` command, or else from its program."""
+"""Collects what identifies the product of a run, which `results.json` keeps under `versions`.
+
+Each entry is the answer of a command or a server, or the checksum of a file. Nothing here names a product by guessing.
+"""
 
 from __future__ import annotations
 
@@ -10,75 +13,48 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
-from typing import NamedTuple
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.programs import is_code
+from rashomon.harness.files import is_code
 from rashomon.harness.systems.compose.format import Project
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.text import join_names, shorten
 
+PRODUCT = "product"
+"""The line that the description's `version` command has printed."""
+PROGRAMS = "programs"
+"""The images or the checksums of the servers, unless `PRODUCT` identifies the only one."""
 _TIMEOUT_SECONDS = 10
 _MAX_OUTPUT_BYTES = 8192
 _MAX_LINE_LENGTH = 120
 _CHECKSUM_LENGTH = 12
-_NUMBER = re.compile(r"(?<![\d.])\d+\.\d+(?:\.\d+)?(?!\.?\d)")
-_MAX_LOG_BYTES = 64 * 1024
-_BANNER = re.compile(
-    r"starting (PostgreSQL) (\d+\.\d+)|\b(mysqld|mariadbd): ready for connections\.\s+Version: '([\d.]+)"
-)
+VERSION_NUMBER = re.compile(r"(?<![\d.])\d+\.\d+(?:\.\d+)?(?!\.?\d)")
 _ASSIGNMENT = re.compile(r"\w+=")
-_PREFIXES = ("exec", "env", "nohup")
+_PREFIXES = ("exec", "env", "nohup", "runuser", "su", "sudo")
+_USER_OPTIONS = ("-u", "--user", "-g", "--group")
 _PATH_SETTING = re.compile(r"(export\s+)?PATH=\S+")
 _LAUNCHER = re.compile(
     r"(python|pypy|ruby|perl|php|lua|luajit)[\d.]*|(ba|da|z)?sh|java|node|deno|bun|npm|npx|yarn|go|cargo|dotnet|erl|elixir|mix|"
-    r"uv|uvicorn|gunicorn|flask|make|mvn|gradle|docker|sudo|su|runuser|timeout|nice|stdbuf|cd|sleep|\$\{?PYTHON\}?"
+    r"uv|uvicorn|gunicorn|flask|make|mvn|gradle|docker|timeout|nice|stdbuf|cd|sleep|\$\{?PYTHON\}?"
 )
 """Matches the programs that start another program, and whose version is not that of the product."""
 
 
-class ProductVersion(NamedTuple):
-    """What identifies the tested version of a system. Both fields are empty if nothing does."""
-
-    text: str = ""
-    """A line such as `etcd Version: 3.4.23`, or the names and checksums of the programs."""
-    number: str = ""
-    """The number alone. Empty without a `version` command."""
-
-    @property
-    def brief(self) -> str:
-        """The text without the details of the build that follow the number."""
-        before, number, after = self.text.partition(self.number) if self.number else (self.text, "", "")
-        return before + number + re.split(r"[\s,)]", after)[0]
-
-
-def version_of(system: ExternalSystem) -> ProductVersion:
+def product_versions(system: ExternalSystem) -> dict[str, str]:
+    """Run the `version` command, and return its line and the programs. An entry that is unknown is left out."""
     description, here = system.description, system.path.parent
-    problem = ""
-    if description.version:
-        python = description.python_in(here) or sys.executable
-        variables = {**system.option_variables, "HERE": str(here), "PYTHON": python}
-        if line := _version_line(description.version, here, variables):
-            number = _NUMBER.search(line)
-            return ProductVersion(line, number[0] if number else "")
-        problem = "the `version` command failed"
-    names = _images(system) if isinstance(system, ComposeSystem) else list(_checksums(system))
-    return ProductVersion("; ".join(filter(None, [join_names(names), problem])))
-
-
-def with_logged_version(version: ProductVersion, run: Path) -> ProductVersion:
-    """Add the version that an SQL server has logged at its start, unless a `version` command has given one."""
-    for path in () if version.number else sorted(run.glob("logs/n[0-9]*.log")):
-        with suppress(OSError), path.open("rb") as file:
-            if banner := _BANNER.search(file.read(_MAX_LOG_BYTES).decode("utf-8", "replace")):
-                product, number = filter(None, banner.groups())
-                return ProductVersion(", ".join(filter(None, [f"{product} {number}", version.text])), number)
-    return version
+    variables = {**system.option_variables, "HERE": str(here), "PYTHON": description.python_in(here) or sys.executable}
+    line = _version_line(description.version, here, variables) if description.version else ""
+    programs = _images(system) if isinstance(system, ComposeSystem) else _programs(system)
+    versions = {PRODUCT: line or "the `version` command failed"} if description.version else {}
+    if len(programs) > (1 if line else 0):
+        versions[PROGRAMS] = join_names(list(map(_identify, programs)))
+    return versions
 
 
 def propose_version_command(script: str, earlier_lines: Sequence[str] = ()) -> str:
@@ -98,7 +74,7 @@ def propose_version_command(script: str, earlier_lines: Sequence[str] = ()) -> s
         return ""
     command = f"{shlex.quote(program if is_on_path else found)} --version"
     with TemporaryDirectory(prefix="rashomon-version-") as directory:
-        return command if _NUMBER.search(_version_line(command, Path(directory), {"HOME": directory})) else ""
+        return command if VERSION_NUMBER.search(_version_line(command, Path(directory), {"HOME": directory})) else ""
 
 
 def _version_line(command: str, directory: Path, variables: Mapping[str, str]) -> str:
@@ -122,7 +98,7 @@ def _version_line(command: str, directory: Path, variables: Mapping[str, str]) -
         output.seek(0)
         lines = output.read(_MAX_OUTPUT_BYTES).decode("utf-8", "replace").strip().splitlines()
         if process.returncode == 0 and lines:
-            return shorten(" ".join(next(filter(_NUMBER.search, lines), lines[0]).split()), _MAX_LINE_LENGTH)
+            return shorten(" ".join(next(filter(VERSION_NUMBER.search, lines), lines[0]).split()), _MAX_LINE_LENGTH)
     return ""
 
 
@@ -130,18 +106,24 @@ def _images(system: ComposeSystem) -> list[str]:
     with suppress(BadInput):
         services = Project(system.compose_path, system.description.replicas, system.option_variables).services
         images = (services[name].keys.get("image") for name in system.description.replicas)
-        return [f"the image {image}" for image in dict.fromkeys(images) if image]
+        return [image for image in dict.fromkeys(images) if image]
     return []
 
 
-def _checksums(system: ExternalSystem) -> Iterator[str]:
+def _programs(system: ExternalSystem) -> list[Path]:
     description, here = system.description, system.path.parent
     scripts = [line.run for line in description.start if line.ports]
     for run in (description.run, *(kind.run for kind in description.kinds.values())):
         scripts += [run] if isinstance(run, str) else run.values()
-    for path in dict.fromkeys(filter(None, (_program_of(script, here) for script in scripts))):
-        with suppress(OSError), path.open("rb") as file:
-            yield f"{path.name} with SHA-256 {hashlib.file_digest(file, 'sha256').hexdigest()[:_CHECKSUM_LENGTH]}"
+    return list(dict.fromkeys(filter(None, (_program_of(script, here) for script in scripts))))
+
+
+def _identify(program: Path | str) -> str:
+    if isinstance(program, str):
+        return f"the image {program}"
+    with suppress(OSError), program.open("rb") as file:
+        return f"{program.name} with SHA-256 {hashlib.file_digest(file, 'sha256').hexdigest()[:_CHECKSUM_LENGTH]}"
+    return program.name
 
 
 def _program_of(script: str, here: Path) -> Path | None:
@@ -160,10 +142,10 @@ def _words_of_start(script: str) -> list[str]:
         words = shlex.split(re.split(r"&&|; ", lines[-1])[-1], comments=True)
     except ValueError:
         return []
-    if words[:1] in (["runuser"], ["sudo"]) and words[1:2] == ["-u"]:
-        words = words[4:] if words[3:4] == ["--"] else words[3:]
-    elif words[:1] == ["su"] and "-c" in words[:-1]:
-        return _words_of_start(words[words.index("-c") + 1])
-    while words and (words[0] in _PREFIXES or _ASSIGNMENT.match(words[0])):
-        words.pop(0)
+    while words and (Path(words[0]).name in _PREFIXES or _ASSIGNMENT.match(words[0])):
+        prefix = Path(words.pop(0)).name
+        if prefix in ("su", "runuser") and "-c" in words[:-1] and words[0] not in _USER_OPTIONS:
+            return _words_of_start(words[words.index("-c") + 1])
+        while words and words[0].startswith("-"):
+            del words[: 2 if words[0] in _USER_OPTIONS else 1]
     return words
