@@ -307,7 +307,7 @@ def _print_result(out: Console, result: CheckResult, explain: bool) -> None:
         out.print(f"strongest: {' and '.join(result.statistics['strongest']) or 'none'}")
     for part in result.statistics.get(PARTS, ()) if result.checker == ISOLATION else ():
         title = title_of_part(part["level"], part["has_standby_reads"])
-        out.print(f"strongest at {title}: {' and '.join(part['strongest']) or 'none'}")
+        out.print(f"not satisfied at {title}: {' and '.join(part['broken']) or 'none'}")
     verdict = f"[{VERDICT_STYLE[result.verdict]}]{result.verdict}[/]"
     # Some checkers summarize their result with the text of a finding. Its details are printed once, with the finding.
     is_repeated = any(finding.sentence == result.sentence for finding in result.findings)

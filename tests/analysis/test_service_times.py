@@ -26,7 +26,7 @@ def test_a_transaction_that_only_reads_is_a_read():
 def wait_after_isolation(*writers):
     run = Run()
     run.events.append({"type": "info", "process": "harness", "time": 0, "f": POSSIBLE_LEADERS, "replicas": ["n1"]})
-    run.inject("partition", ["n1"], links=[["n1", "n2"], ["n1", "n3"]])
+    run.inject("partition", ["n1"], links=["n1->n2", "n1->n3"])
     for value, writer in enumerate(writers):
         run.send("write", "a", value, replica=writer)
     run.heal()

@@ -33,7 +33,7 @@ def test_reads_on_a_standby_are_checked_at_the_level_at_which_they_ran():
     result = checked(with_standby_anomaly("n2"), standbys="read")
     assert result.verdict == "valid" and "write skew" in anomalies(result.allowed)
     on_primary, with_standbys = result.statistics["parts"]
-    assert (on_primary["strongest"], on_primary["required"]) == (["strict-serializable"], "serializable")
+    assert (on_primary["broken"], on_primary["required"]) == ([], "serializable")
     assert with_standbys["has_standby_reads"] and with_standbys["required"] == "snapshot-isolation"
 
 
@@ -71,7 +71,7 @@ def test_a_stale_read_counts_for_the_role_that_its_server_has_reported(role, hol
     )
     history[5] |= {"server_role": role} if role else {}
     on_primary = checked(history, standbys).statistics["parts"][0]
-    assert ("strict-serializable" in on_primary["strongest"]) == holds
+    assert (on_primary["broken"] == []) == holds
     assert [summary["anomaly"] for summary in on_primary["anomalies"]] == ([] if holds else ["stale read"])
 
 
@@ -106,11 +106,12 @@ def test_a_later_check_separates_the_levels_as_the_run_did(tmp_path, history, st
     assert check(tmp_path, model).verdict == verdict
 
 
-def test_the_command_prints_the_strongest_level_of_each_part(tmp_path):
+def test_the_command_prints_the_levels_that_each_part_violates(tmp_path):
     store_run(tmp_path, with_standby_anomaly("n2"), "read")
     output = CliRunner().invoke(check_command, [str(tmp_path), "--model", "isolation"]).output
     assert (
-        "strongest at serializable: strict-serializable\nstrongest at serializable with reads on standbys: " in output
+        "not satisfied at serializable: none\nnot satisfied at serializable with reads on standbys: serializable"
+        in output
     )
 
 

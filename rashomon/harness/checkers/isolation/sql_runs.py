@@ -36,10 +36,8 @@ class PartSummary(TypedDict):
     required: str
     transactions: int
     """The committed transactions that write, or else the reads on standbys."""
-    first_ns: int
-    last_ns: int
-    """When the first and the last of them began."""
-    strongest: list[str]
+    broken: list[str]
+    """The weakest models that the transactions violate. They may have had no chance to violate the others."""
     anomalies: list[AnomalySummary]
 
 
@@ -106,7 +104,7 @@ def _parts(
 def _check_part(part: _SqlPart, check: Check) -> tuple[CheckResult, PartSummary]:
     events = events_of(part.transactions)
     result = check(events, part.required)
-    levels = result.statistics if "strongest" in result.statistics else check(events, STRONGEST).statistics
+    levels = result.statistics if "broken" in result.statistics else check(events, STRONGEST).statistics
     broken = levels.get("broken", [])
     promised = [name for name in broken if MODEL_OF[part.required].implies(MODEL_OF[name])]
     findings = [replace(finding, rules_out=promised) for finding in result.findings]
@@ -124,9 +122,7 @@ def _check_part(part: _SqlPart, check: Check) -> tuple[CheckResult, PartSummary]
         has_standby_reads=part.has_standby_reads,
         required=part.required,
         transactions=len(counted),
-        first_ns=counted[0].events[0]["time"] if counted else 0,
-        last_ns=counted[-1].events[0]["time"] if counted else 0,
-        strongest=levels.get("strongest", []),
+        broken=broken,
         anomalies=[
             AnomalySummary(anomaly=finding.anomaly, rules_out=list(finding.rules_out), operations=indexes_of(finding))
             for finding in (*findings, *allowed)
