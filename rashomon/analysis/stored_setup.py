@@ -56,7 +56,8 @@ def shown_yaml(text: str, secrets: Secrets) -> str:
     data = yaml.safe_load(text.replace(HIDDEN, _MASK))
     learn_data(data)
     data = without_secrets(data, secrets)
-    return yaml.dump(data, Dumper=_Dumper, sort_keys=False, default_flow_style=None, allow_unicode=True, width=10_000).strip()
+    text = yaml.dump(data, Dumper=_Dumper, sort_keys=False, default_flow_style=None, allow_unicode=True, width=10_000)
+    return text.strip()
 
 
 def without_secrets(data: Any, secrets: Secrets, name: str = "") -> Any:
@@ -88,5 +89,3 @@ class _Dumper(yaml.SafeDumper):
     def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
         value = value.replace(_MASK, HIDDEN)
         return super().represent_scalar(tag, value, "|" if "\n" in value else style)
-
-

@@ -31,10 +31,10 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 from rashomon.harness.explore.real.programs import digest_program, is_skipped
-from rashomon.harness.files import is_code
 from rashomon.harness.explore.real.state import LoadedFiles
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.saved_searches import digest_file
+from rashomon.harness.files import is_code
 from rashomon.harness.runs.run import run
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 

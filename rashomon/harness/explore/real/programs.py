@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import glob
 import os
-import re
 import shutil
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -125,5 +124,3 @@ def is_skipped(directory: Path, results: Path) -> bool:
         return True
     is_cache = any(os.access(directory / marker, os.F_OK) for marker in _CACHE_MARKERS)
     return is_cache or directory.resolve() == results or is_run_directory(directory)
-
-
