@@ -11,6 +11,7 @@ from rashomon.harness.clusters.executables.packet_log import ACK, DELIVERED, SEN
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.diagnosis.explanation.findings import explain_with_recording
 from rashomon.harness.diagnosis.explanation.recorded_findings import RecordedCluster
+from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.history.crash_files import CrashFiles, FileValues, ReplicaValues
 from rashomon.harness.history.tracers import tracers_by_index
 
@@ -187,7 +188,7 @@ class ScriptedCluster:
         cluster = RecordedCluster(
             self.wire.recording(max_bytes), "", self.statuses(), dict.fromkeys(REPLICAS, "server")
         )
-        return explain_with_recording([result], history, cluster)
+        return explain_with_recording(with_facts([result]), history, cluster)
 
     def explanation(self, **options):
         return self.checks(**options)[0].findings[0].explanation

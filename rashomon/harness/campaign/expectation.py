@@ -25,7 +25,6 @@ from rashomon.harness.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES
 from rashomon.harness.checkers.isolation.models import Contradiction
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.run.invariants import ReportedViolations
-from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
@@ -107,15 +106,13 @@ def anomalies_of(checks: Iterable[CheckResult], expected: Collection[str] = ()) 
         anomaly_name(check.checker, anomaly)
         for check in checks
         if check.verdict == "violation"
-        for anomaly in [_final_name(finding, check, expected) for finding in check.findings] or [check.checker]
+        for anomaly in [_final_name(finding, expected) for finding in check.findings] or [check.checker]
     ]
     return list(dict.fromkeys(names))
 
 
-def _final_name(finding: Finding, check: CheckResult, expected: Collection[str]) -> str:
-    if finding.caused_by in expected:
-        return finding.caused_by
-    return "lost write" if is_lost_in_the_end(finding, check) else finding.anomaly
+def _final_name(finding: Finding, expected: Collection[str]) -> str:
+    return finding.caused_by if finding.caused_by in expected else finding.anomaly
 
 
 def parse_expectation(value: Any) -> Expectation:

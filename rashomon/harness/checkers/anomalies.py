@@ -126,8 +126,4 @@ A campaign can list any of these names under `expect`.
 """
 
 IGNORED_ON_MISSING_KEY = "the system ignored the expected value of a cas on a key that had no acknowledged write yet"
-"""A phrase in a `value from nowhere` finding that marks it as a bug in the system and not in the client.
-
-A stored finding records this fact only through this phrase, which `client_advice.points_at_system` looks for. Do not
-reword it.
-"""
+"""The possible cause in a finding with `ignores_expected_value`. Versions up to 0.6.0 stored only this phrase."""

@@ -49,7 +49,7 @@ from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.causal_durability import find_missing_writes
 from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
 from rashomon.harness.checkers.run.final_reads import (
     FOUND_AGAIN,
     LAST_ROUND,
@@ -62,7 +62,13 @@ from rashomon.harness.checkers.run.final_reads import (
 )
 from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS
 from rashomon.harness.checkers.text.describe import called, returned, via, who
-from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, problem_of_origin, written_value
+from rashomon.harness.checkers.written_values import (
+    NO_VALUE,
+    ambiguous_keys,
+    problem_of_origin,
+    rejected_writes,
+    written_value,
+)
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
@@ -170,11 +176,7 @@ class CausalGraph:
                 node.read = canonical(read)
 
     def _find_sources(self, record: PairedOperations) -> None:
-        failed = {
-            (write.key, canonical(written_value(write))): write
-            for write in record.failed
-            if written_value(write) is not NO_VALUE
-        }
+        failed = rejected_writes([*record.failed, *record.operations])
         for node in self.nodes:
             if node.read is NO_VALUE or node.read is None:
                 continue
@@ -324,7 +326,14 @@ class Causal(Checker):
 
     # ---- findings
 
-    def _add(self, anomaly: Anomaly, sentence: str, key: str, proof: Iterable[HistoryOperation]) -> None:
+    def _add(
+        self,
+        anomaly: Anomaly,
+        sentence: str,
+        key: str,
+        proof: Iterable[HistoryOperation],
+        omission: Omission | None = None,
+    ) -> None:
         if len(self._findings) >= MAX_FINDINGS:
             return
         operations = sorted(
@@ -337,7 +346,7 @@ class Causal(Checker):
                 return
         end = max((operation.return_ns for operation in operations if operation.return_ns is not None), default=None)
         as_json = [operation.as_json() for operation in operations]
-        self._findings.append(Finding(self.name, anomaly, sentence, key, as_json, prefix_end=end))
+        self._findings.append(Finding(self.name, anomaly, sentence, key, as_json, prefix_end=end, omission=omission))
 
     def _minimal_finding(self, anomaly: Anomaly, operations: Sequence[HistoryOperation]) -> Finding | None:
         """Return a finding of the same anomaly with fewer operations, or None if all of the operations are needed."""
@@ -388,7 +397,8 @@ class Causal(Checker):
             f"The write of {show(written_value(write.operation))} to {key} was in the causal past of that read.",
         ]
         sentence = "\n".join(lines)
-        self._add("overwritten in its past", sentence, read.key, [node.operation for node in path])
+        omission = Omission.of(write.operation, read.operation)
+        self._add("overwritten in its past", sentence, read.key, [node.operation for node in path], omission)
 
 
 class Convergent(Causal):
@@ -427,7 +437,8 @@ class Convergent(Causal):
             return result
         self._findings = []
         for write in lost:
-            self._add("lost write", write.describe(), write.write.key, [write.write, *write.reads, *write.earlier])
+            proof = [write.write, *write.reads, *write.earlier]
+            self._add("lost write", write.describe(), write.write.key, proof, Omission.of(write.write, write.reads[-1]))
         sentence = f"the final reads show that acknowledged writes to {len(lost):,} of the keys were lost"
         return replace(result, verdict="violation", sentence=sentence, findings=[*self._findings, *result.findings])
 

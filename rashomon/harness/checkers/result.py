@@ -47,6 +47,8 @@ class Omission:
     """The value of `update`, such as the element that was added."""
     origin: str | None = None
     """The replica that received `update` from the client, or None if that is unknown."""
+    final_read: int | None = field(default=None, kw_only=True)
+    """For a loss, a final read that still lacks the update, unless `read` is one. Only the finding's text describes it."""
 
     @classmethod
     def of(cls, update: HistoryOperation | None, read: HistoryOperation) -> Omission:
@@ -206,6 +208,8 @@ class Finding:
     """The crash that the finding reports. It is stored only if it is set."""
     other_key: str | None = field(default=None, repr=False, kw_only=True)
     """The key to which the value of a `value from nowhere` was really written. It is stored only if it is set."""
+    ignores_expected_value: bool = field(default=False, repr=False, kw_only=True)
+    """Whether a cas succeeded on a key without a value, which no client can cause. It is stored only if it is set."""
     explanation: MessageExplanation | None = field(default=None, repr=False, compare=False, kw_only=True)
     """The messages that explain the finding. It is stored only if it is set."""
     crash: CrashEvidence | None = field(default=None, repr=False, compare=False, kw_only=True)
@@ -330,8 +334,8 @@ class CheckResult:
         for finding in (*result["findings"], *result["allowed"]):
             del finding["suggests_initial_value"], finding["maelstrom_gap"], finding["caused_by"], finding["assertion"]
             del finding["rules_out"]
-            for optional in ("omission", "replica_exit", "other_key", "explanation", "crash"):
-                if finding[optional] is None:
+            for optional in ("omission", "replica_exit", "other_key", "ignores_expected_value", "explanation", "crash"):
+                if finding[optional] in (None, False):
                     del finding[optional]
         if self.linearization is not None:
             result["linearization"] = {

@@ -43,10 +43,16 @@ from itertools import accumulate
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.checker import CheckerTraits, CheckOptions
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.result import CheckResult, Omission
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.checkers.text.describe import called, returned, seconds, who
-from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, problem_of_origin, written_value
+from rashomon.harness.checkers.written_values import (
+    NO_VALUE,
+    ambiguous_keys,
+    problem_of_origin,
+    rejected_writes,
+    written_value,
+)
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import DELETE, READS
 from rashomon.harness.history.operations import HistoryOperation, precedes
@@ -207,14 +213,7 @@ class Staleness(SinglePassChecker):
         if value is None:
             return True
         write = values.by_value[value].write if value in values.by_value else None
-        failed = next(
-            (
-                operation
-                for operation in history.failed
-                if (written := written_value(operation)) is not NO_VALUE and canonical(written) == value
-            ),
-            None,
-        )
+        failed = None if write else rejected_writes([*history.failed, *history.operations]).get((read.key, value))
         problem = problem_of_origin(read, write, failed, f"{who(read)} read {show(read.result)} by {returned(read)}")
         if problem is not None:
             anomaly, sentence = problem
@@ -258,7 +257,8 @@ class Staleness(SinglePassChecker):
             f"{who(read)} called a read at {called(read)}, which returned {show(read.result)}.\n"
             f"The value had been out of date for at least {_round(stale_ms)} ms."
         )
-        self.add_finding("stale read", sentence, history, [*write, *newer, read])
+        update = next((operation for operation in newer if operation.f not in READS), None)
+        self.add_finding("stale read", sentence, history, [*write, *newer, read], Omission.of(update, read))
 
 
 def _find_values(history: KeyHistory) -> _Values | None:

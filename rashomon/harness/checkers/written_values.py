@@ -6,7 +6,8 @@ from collections.abc import Hashable, Iterable
 from typing import Any
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.text.describe import called, doubt_failures, what
+from rashomon.harness.checkers.models.shared.wording import failed_or_rejected, failed_write_seen
+from rashomon.harness.checkers.text.describe import called, what
 from rashomon.harness.history.functions import READS, SETS_VALUE, WRITES
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical
@@ -19,6 +20,17 @@ def written_value(operation: HistoryOperation) -> Any:
     """Return the value that an operation wrote, or may have written, or `NO_VALUE`."""
     if operation.type == "ok" and operation.result is False:
         return NO_VALUE
+    return _attempted_value(operation)
+
+
+def rejected_writes(operations: Iterable[HistoryOperation]) -> dict[tuple[str, Hashable], HistoryOperation]:
+    """Return the first write that failed or was rejected, by its key and its canonical value."""
+    rejected = [operation for operation in operations if operation.result is False or operation.type == "fail"]
+    attempts = ((write, _attempted_value(write)) for write in reversed(rejected))
+    return {(write.key, canonical(value)): write for write, value in attempts if value is not NO_VALUE}
+
+
+def _attempted_value(operation: HistoryOperation) -> Any:
     if operation.f in WRITES:
         return operation.value
     is_pair = isinstance(operation.value, list | tuple) and len(operation.value) == 2
@@ -52,19 +64,14 @@ def problem_of_origin(
 ) -> tuple[Anomaly, str] | None:
     """Return the anomaly and the text of a finding if no valid write explains a read, and None otherwise.
 
-    `write` is the operation that wrote the value, and `failed` is a failed attempt to write it. Either can be None.
+    `write` is the operation that wrote the value, and `failed` is a failed or rejected attempt to write it. Either can be None.
     `observation` is a clause that describes the read, such as `p2 read 5 by 3.000 s`.
     """
     if write is None:
         if failed is None or precedes(read, failed):
             return "value from nowhere", f"A read returned a value that was never written.\n{observation}."
-        lines = [
-            "A read returned a value whose write had failed.",
-            f"{what(failed)} was reported as failed, so it must not take effect.",
-            f"{observation}.",
-            doubt_failures([failed]),
-        ]
-        return "failed write seen", "\n".join(lines)
+        headline = f"A read returned a value whose write had {failed_or_rejected(failed)}."
+        return "failed write seen", failed_write_seen(headline, failed, f"{observation}.")
     if precedes(read, write):
         began = f"{what(write)} did not begin until {called(write)}."
         return "value from the future", f"A read returned a value before it was written.\n{observation}.\n{began}"

@@ -53,7 +53,7 @@ class _Outages:
     """The faults around the end of a proof. The damage was done between its last two operations."""
 
     def __init__(self, finding: Finding, faults: Sequence[RecordedInjection]) -> None:
-        self._crashed = finding.sentence.partition(" ")[0] if finding.anomaly == CRASHED else ""
+        self._crashed = finding.replica_exit.replica if finding.replica_exit else ""
         calls = sorted(operation.get("call") or 0 for operation in finding.operations)
         returns = [operation.get("return") or 0 for operation in finding.operations]
         end = max([*calls, *returns], default=finding.prefix_end or math.inf)

@@ -21,7 +21,6 @@ from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA, Conditions
 from rashomon.harness.checkers.run.liveness import CRASHED
-from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
 from rashomon.harness.diagnosis.explanation.path_cause import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
 from rashomon.harness.diagnosis.exposure import Exposure
 from rashomon.harness.diagnosis.fault_kinds import NETWORK, faults_behind, in_order, kinds_of_injections, stops_all
@@ -115,8 +114,6 @@ def _classify(spec: RunSpec, checks: Sequence[CheckResult]) -> Iterator[_Classif
         if anomaly == _LOW_COUNTER:  # it has the same name whether the adds are lost or late
             guarantee = READS_CURRENT if is_ordered else WRITES_KEPT
         is_on_lost_key = guarantee == READS_CURRENT and finding.key in lost_keys
-        if is_lost_in_the_end(finding, check):
-            anomaly = "lost write"
         yield _ClassifiedFinding(index, finding, anomaly, guarantee, is_on_lost_key)
 
 

@@ -1,6 +1,8 @@
 """Supplies the facts that a finding lacks, because an older version stored it or a user's checker made it.
 
-Built-in checkers state these facts themselves. No other code guesses them, or reads them from a finding's sentence.
+Built-in checkers state these facts where their proof names them. A proof that only shows two incompatible orders does not,
+and neither does the event in which a history stores an unmet condition. No other code guesses these facts, or reads them
+from a finding's sentence.
 """
 
 from __future__ import annotations
@@ -10,15 +12,23 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
+from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY, RESURRECTED_KEY
 from rashomon.harness.checkers.guarantees import LOSSES, MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, ReplicaExit
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.checkers.run.liveness import CRASHED
 from rashomon.harness.history.formats.jepsen import is_transaction
-from rashomon.harness.history.functions import OVERWRITES, READING, UPDATES
+from rashomon.harness.history.functions import DELETE, OVERWRITES, READING, WRITES
 
-_OMISSIONS = {*LOSSES, "stale read", RESURRECTED_KEY, MISSING_WRITE, MISSING_DELETE, REPLICA_BEHIND}
+MAY_MISS_A_CHANGE = frozenset(
+    {
+        *LOSSES,
+        *("stale read", RESURRECTED_KEY, MISSING_WRITE, MISSING_DELETE, REPLICA_BEHIND, "replicas disagree"),
+        *("order reversed", "cas on a stale value", "cas refused wrongly", "two CAS from one value"),
+        *("empty although it was not", "out of order", "log position taken twice", "logs differ"),
+    }
+)
+"""The anomalies in whose proofs an operation may have missed a change."""
 _STORED_OTHER_KEY = re.compile(
     r"A read returned a value that was written only to another key\.\n.*\n.* to (.*), not to "
 )
@@ -28,55 +38,66 @@ _Operation = Mapping[str, Any]
 
 
 def with_facts(checks: Sequence[CheckResult]) -> list[CheckResult]:
-    """Return the checks with `omission`, `replica_exit` and `other_key` filled in where a finding shows them."""
+    """Return the checks with the facts filled in that their findings show, but do not state."""
     return [replace(check, findings=list(map(_with_facts, check.findings))) for check in checks]
 
 
 def _with_facts(finding: Finding) -> Finding:
-    if finding.anomaly in _OMISSIONS and finding.omission is None:
-        return replace(finding, omission=_guess_omission(finding.operations))
+    if IGNORED_ON_MISSING_KEY in finding.sentence:
+        return replace(finding, ignores_expected_value=True)
+    if stored := _STORED_OTHER_KEY.match(finding.sentence):
+        return replace(finding, other_key=finding.other_key or stored[1])
     if finding.anomaly == CRASHED and finding.replica_exit is None:
         replica, _, description = finding.sentence.partition(" ")
         return replace(finding, replica_exit=ReplicaExit.parse(replica, description))
-    if finding.other_key is None and (stored := _STORED_OTHER_KEY.match(finding.sentence)):
-        return replace(finding, other_key=stored[1])
+    if finding.anomaly in MAY_MISS_A_CHANGE and finding.omission is None:
+        return replace(finding, omission=_guess_omission(finding.operations))
     return finding
 
 
 def _guess_omission(proof: Sequence[_Operation]) -> Omission | None:
-    """Return the last read of a proof that lacks an earlier change, with the last such change.
+    """Return the last operation of a proof that lacks an earlier change, with the last such change.
 
-    write 1   write 2   read -> 1 (n2)   read -> 2 (n1)         n2 lacks the write of 2
+    write 1   write 2   read -> 1 (n2)   read -> 2 (n1)         n2 lacks the write of 2, and n1 lacks nothing
     """
     complete = (operation for operation in proof if type(operation.get("index")) is type(operation.get("call")) is int)
     operations = sorted(complete, key=lambda operation: operation["call"], reverse=True)
-    for read in operations:
-        if read.get("type") != "ok" or str(read.get("f")) in UPDATES:
-            continue
-        changes = [change for change in operations if change["call"] < read["call"] and _is_change(change)]
+    succeeded = [operation for operation in operations if operation.get("type") == "ok"]
+    changes = list(filter(_is_change, operations))
+    for read in (operation for operation in succeeded if operation.get("f") not in (*WRITES, DELETE)):
+        earlier = [operation for operation in succeeded if _precedes(operation, read)]
         sources = [change for change in changes if _shows(read, change)]
+        overwrites = [source for source in sources if str(source.get("f")) in OVERWRITES]
         for change in changes:
-            if change not in sources and not any(_replaces(source, change) for source in sources):
+            has_effect = change in earlier or any(_shows(witness, change) for witness in earlier)
+            if has_effect and change not in sources and not any(_precedes(change, source) for source in overwrites):
                 value = change.get("value")
                 return Omission(read.get("replica"), read["index"], change["index"], value, change.get("replica"))
     return None
 
 
+def _precedes(first: _Operation, second: _Operation) -> bool:
+    return isinstance(end := first.get("return"), int) and end <= second["call"] and first is not second
+
+
 def _is_change(operation: _Operation) -> bool:
     if operation.get("type") == "fail" or operation.get("result") is False:
         return False
-    if is_transaction(steps := operation.get("value")):
+    steps: Any = operation.get("value")
+    if is_transaction(steps):
         return any(step[0] != "r" for step in steps)
-    return str(operation.get("f")) not in READING
+    return operation.get("f") == DELETE or (steps is not None and str(operation.get("f")) not in READING)
 
 
 def _shows(read: _Operation, change: _Operation) -> bool:
-    value, result = change.get("value"), read.get("result")
-    if change.get("f") == "cas" and isinstance(value, list) and value:
-        value = value[-1]
-    return value == result or (isinstance(result, list) and value in result)
-
-
-def _replaces(later: _Operation, earlier: _Operation) -> bool:
-    end = earlier.get("return")
-    return str(later.get("f")) in OVERWRITES and isinstance(end, int) and end < later["call"]
+    """Return whether an operation has seen a value that a change wrote. A cas sees its expected value if it succeeds."""
+    written, seen = [change.get("value")], [read.get("result")]
+    if is_transaction(written[0]) and is_transaction(seen[0]):
+        written = [step[2] for step in change["value"] if step[0] != "r"]
+        seen = [step[2] for step in read["result"] if step[0] == "r"]
+    if change.get("f") == "cas" and isinstance(written[0], list):
+        written = written[0][1:]
+    if read.get("f") == "cas" and seen[0] is True and isinstance(read.get("value"), list):
+        seen = read["value"][:1]
+    elements = [element for result in seen if isinstance(result, list) for element in result]
+    return any(value in seen or value in elements for value in written)

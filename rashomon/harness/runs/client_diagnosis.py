@@ -7,7 +7,7 @@ from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.client_observations import MISUNDERSTANDING
 from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS, Liveness
-from rashomon.harness.checkers.text.client_advice import points_at_system, question_of_client
+from rashomon.harness.checkers.text.client_advice import question_of_client
 from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
 from rashomon.harness.history.functions import READING
 from rashomon.harness.history.operation_errors import NO_ROLLBACK
@@ -147,9 +147,9 @@ def _describe_violation(result: RunResult) -> str | None:
     findings = [finding for check in result.checks if check.checker != Liveness.name for finding in check.findings]
     if not findings:
         return _describe_stuck_connections(result)
-    if all(map(points_at_system, findings)):
+    if all(finding.ignores_expected_value for finding in findings):
         return None
-    findings = [finding for finding in findings if not points_at_system(finding)]
+    findings = [finding for finding in findings if not finding.ignores_expected_value]
     operations = [operation for finding in findings for operation in finding.operations]
     for operation in operations:
         if operation["type"] == "fail" and operation.get("error"):

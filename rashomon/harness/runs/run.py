@@ -41,6 +41,7 @@ from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_
 from rashomon.harness.diagnosis.explanation.findings import explain_findings, explain_with_recording
 from rashomon.harness.diagnosis.explanation.recorded_findings import RecordedCluster
 from rashomon.harness.diagnosis.explanation.request_steps import name_confirmed_step
+from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
@@ -260,7 +261,7 @@ class _Run:
         options = replace(options, limits=limits)
         record.audit = record.audit or validate(history)
         if history and not record.audit:
-            record.checks = run_checkers(checkers, history, options)
+            record.checks = with_facts(run_checkers(checkers, history, options))
             add_statements(self.spec, record.checks)
         record.seconds["check"] = round(time.monotonic() - began, 3)
 

@@ -14,6 +14,8 @@ import signal
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from rashomon.harness.checkers.result import LAST_OUTPUT
+
 ANSI_COLOR = re.compile(r"\x1b\[[\d;]*m")
 _CRASH_SIGNALS = {
     signal.SIGABRT,
@@ -92,7 +94,6 @@ _LEVEL_CHARACTERS = 80
 """The log level is expected within this many characters of the start of a line."""
 _VALUES = re.compile(r"""'[^']*'|"[^"]*"|\{.*""")
 _SIGNATURE_WORDS = 6
-_LAST_OUTPUT = "; last output: "
 
 
 class Death(NamedTuple):
@@ -125,7 +126,7 @@ def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapp
     shells). `log` is the end of the replica's log, and the last `lines` lines of it are quoted. `harmless` maps the
     exit codes that do not indicate a crash to their meaning.
     """
-    last_output = f"{_LAST_OUTPUT}{last_output_of(log, lines)}" if log.strip() else ""
+    last_output = f"{LAST_OUTPUT}{last_output_of(log, lines)}" if log.strip() else ""
     if exit_code is None:
         return Death(replica, f"it never started{last_output}", "it never started")
     number = _signal_number(exit_code)
@@ -201,9 +202,9 @@ class QuotedError(NamedTuple):
     """The functions in which the error occurred, the innermost first. For Python, the line of code."""
 
 
-def quoted_error(description: str) -> QuotedError:
-    """Return the error in the description of an exit. Its line is empty if the description quotes no log."""
-    lines = description.partition(_LAST_OUTPUT)[2].partition("\n")[0].removesuffix(".").split(" / ")
+def quoted_error(output: str) -> QuotedError:
+    """Return the error in `ReplicaExit.error`. Its line is empty if no log was quoted."""
+    lines = output.split(" / ")
     if end := next((number for number, line in enumerate(lines) if line in ("...", "..")), 0):
         calls = (frame.removeprefix("at ").partition(" ")[0] for frame in lines[1:end])
         return QuotedError(lines[0], [call.rpartition("(")[0] or call for call in calls])

@@ -764,12 +764,12 @@ def test_an_observed_effect_of_a_rejected_cas_is_reported(model: Model) -> None:
         at(4, "cas", [1, 5], False, 7, 8),
     ]
     expected = snapshot(
-        "A read returned a value that was never written.\n"
-        "p3 read 5 (n3) between 5.000 s and 6.000 s.\n"
-        "p2's cas 1 -> 5 (n2) would have written 5, but was rejected between 3.000 s and 4.000 s."
+        "A read returned a value whose write had been rejected.\n"
+        "p2's cas 1 -> 5 (n2) was rejected between 3.000 s and 4.000 s, so it must not take effect.\n"
+        "p3 read 5 (n3) between 5.000 s and 6.000 s."
     )
     finding = finding_of(model, *history)
-    assert finding.anomaly == snapshot("value from nowhere")
+    assert finding.anomaly == snapshot("failed write seen")
     assert finding.sentence == expected
 
 

@@ -88,11 +88,11 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
     "a read of a rejected write": (
         "register",
         [("cas", [3, 1], False, 0, 4), ("read", None, 1, 2, 5)],
-        snapshot("value from nowhere"),
+        snapshot("failed write seen"),
         snapshot(
-            "A read returned a value that was never written.\n"
-            "row 1 read 1 between 2.000 s and 5.000 s.\n"
-            "row 0's cas 3 -> 1 would have written 1, but was rejected between 0.000 s and 4.000 s."
+            "A read returned a value whose write had been rejected.\n"
+            "row 0's cas 3 -> 1 was rejected between 0.000 s and 4.000 s, so it must not take effect.\n"
+            "row 1 read 1 between 2.000 s and 5.000 s."
         ),
     ),
     "two in a circle": (

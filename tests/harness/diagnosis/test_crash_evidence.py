@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.result import CheckResult, Finding, ReplicaExit
 from rashomon.harness.clusters.disks import restart_files
 from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
 from rashomon.harness.history.faults import RecordedInjection
@@ -17,7 +17,9 @@ from rashomon.harness.systems.place import Programs
 from rashomon.secrets.redact import reread_environment
 
 SECOND = 10**9
-CRASH = Finding("liveness", "replica crashed", "n1 crashed.", prefix_end=100 * SECOND)
+CRASH = Finding(
+    "liveness", "replica crashed", "n1 crashed.", prefix_end=100 * SECOND, replica_exit=ReplicaExit("n1", "")
+)
 
 
 class KilledReplica:
@@ -87,7 +89,7 @@ def test_a_torn_file_that_has_replaced_another_is_not_blamed_on_ext4(replica):
     assert "was seen on" not in state
 
 
-@pytest.mark.parametrize("finding", [loss(1, 2), replace(CRASH, sentence="n2 crashed.")])
+@pytest.mark.parametrize("finding", [loss(1, 2), replace(CRASH, replica_exit=ReplicaExit("n2", ""))])
 def test_a_finding_that_follows_no_kill_keeps_nothing(replica, finding):
     replica.kill(b"a", left="zeros", start=1, end=2)
     assert replica.evidence(finding) is None

@@ -12,6 +12,7 @@ from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA
 from rashomon.harness.diagnosis.damage import find_damage, violated_guarantees
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.diagnosis.explanation.path_cause import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
+from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.run_result import Damage
 from rashomon.harness.systems.death import describe_death
@@ -140,7 +141,7 @@ def test_the_effects_of_a_loss_are_part_of_it():
 def test_a_stale_read_stands_for_the_loss_of_its_key_if_nothing_else_proves_a_loss():
     findings = [finding("stale read", 31, cause=ELECTION), finding("stale read", 21, key="y")]
     assert damage_in(violation(*findings, **GONE)) == [
-        Damage(guarantee=WRITES, anomaly="lost write", faults=["crash"], were_all_down=True),
+        Damage(guarantee=WRITES, anomaly="stale read", faults=["crash"], were_all_down=True),
         Damage(guarantee=READS, anomaly="stale read", faults=["pause"], finding=1),
     ]
 
@@ -179,7 +180,7 @@ def cause_of_failed_start(log, replica):
     death = describe_death(replica, 1, log, {}, 3)
     crash = Finding("liveness", "replica crashed", f"{replica} crashed.\nAt 36.000 s, {death.sentence}.")
     kill = replace(fault("kill", 30, ALL), healing="failed", healing_detail=death.reason)
-    (item,) = damage_in(*explain_failed_starts([violation(crash, checker="liveness")], [kill]))
+    (item,) = damage_in(*explain_failed_starts(with_facts([violation(crash, checker="liveness")]), [kill]))
     return item.cause
 
 

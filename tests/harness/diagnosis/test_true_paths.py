@@ -16,6 +16,7 @@ from rashomon.harness.checkers.check import check
 from rashomon.harness.diagnosis.explanation.findings import explain_with_recording
 from rashomon.harness.diagnosis.explanation.recorded_findings import RecordedCluster
 from rashomon.harness.diagnosis.explanation.traffic import Traffic
+from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.history.faults import find_injections
 from rashomon.simulation.simulator.run import simulate
 from tests.support.recorded_traffic import PASSED, REPLICAS, Wire, http_request
@@ -116,7 +117,7 @@ def verified_statements(seed):
     cluster = RecordedCluster(
         as_packets(messages, rng, is_plain), "", simulated.statuses, spec.part_by_replica, is_plain
     )
-    (result,) = explain_with_recording([check(simulated.events, "register")], simulated.events, cluster)
+    (result,) = explain_with_recording(with_facts([check(simulated.events, "register")]), simulated.events, cluster)
     for finding in result.findings:
         if finding.explanation and finding.explanation.facts:
             print(f"seed {seed}:", finding.explanation.cause, *finding.explanation.facts, sep="\n  ")

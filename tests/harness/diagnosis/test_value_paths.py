@@ -8,8 +8,9 @@ import zlib
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.diagnosis.explanation.written_values import WrittenValues
+from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.log_lines import LogLine
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.report.page import report_page
@@ -97,8 +98,9 @@ def test_a_read_of_a_newer_value_has_not_missed_the_older_one(run):
     run.read(3200, "n2", NEW)
     history = run.history()
     operations = pair_events(history).operations
-    proof = [{"index": operation.index} for operation in operations if operation.call_ns >= 2_000_000_000]
-    finding = Finding("linearizable", "order reversed", "", operations=proof)
+    proof = [operation.as_json() for operation in operations if operation.call_ns >= 2_000_000_000]
+    reversal = Finding("linearizable", "order reversed", "", operations=proof)
+    (finding,) = with_facts([CheckResult("linearizable", "violation", "", [reversal])])[0].findings
     by_index = {operation.index: operation for operation in operations}
     missed = WrittenValues(operations, history).missed_write(finding, by_index)
     assert (missed.write.value, missed.observer.result) == (NEW, NEW + 1)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.result import Finding
-from rashomon.harness.checkers.text.client_advice import points_at_system
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 
 
@@ -13,7 +13,7 @@ def test_the_notes_that_divide_a_history_keep_their_text() -> None:
 
 def test_a_stored_finding_about_an_ignored_expected_value_is_recognized() -> None:
     phrase = "the system ignored the expected value of a cas on a key that had no acknowledged write yet"
-    assert points_at_system(
-        Finding("linearizable", "lost write", f"p1 replaced 1 -> 2 by cas: {phrase} (see the manual)")
-    )
-    assert not points_at_system(Finding("linearizable", "lost write", "p1 replaced 1 -> 2 by cas"))
+    sentences = [f"p1 replaced 1 -> 2 by cas: {phrase} (see the manual)", "p1 replaced 1 -> 2 by cas"]
+    stored = [Finding("linearizable", "lost write", sentence) for sentence in sentences]
+    (check,) = with_facts([CheckResult("linearizable", "violation", "", stored)])
+    assert [finding.ignores_expected_value for finding in check.findings] == [True, False]

@@ -11,6 +11,7 @@ from inline_snapshot import snapshot
 from rashomon.faults.processes import STILL_STARTING
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
+from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.fault_timeline import RoleInterval, has_no_majority
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operation_errors import connect_failure
@@ -91,7 +92,7 @@ def test_a_crash_during_a_restart_names_the_fault(lost_file, error, others, caus
     )
     kill = RecordedInjection(1, "kill", 1, targets=["n1", "n2"], healing="failed", healing_detail=error)
     kill.measurements = [{"replica": "n1", "file": lost_file, "lost_bytes": 9}] if lost_file else []
-    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [*others, kill])
+    (check,) = explain_failed_starts(with_facts([CheckResult("liveness", "violation", "", [crash])]), [*others, kill])
     explanation = check.findings[0].explanation
     assert (explanation and explanation.cause) == cause
 
@@ -101,7 +102,7 @@ def test_a_crash_is_a_failed_start_if_the_restarted_replica_has_never_listened(e
     crash = Finding("liveness", "replica crashed", "n1 crashed.\nAt 3 s, n1 crashed: exit code 1.", prefix_end=30)
     kill = RecordedInjection(1, "kill", 1, healed_at=10, targets=["n1"], healing_detail=STILL_STARTING)
     history = [{"type": "fail", "process": 0, "replica": "n1", "time": 20, "error": error}]
-    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill], history)
+    (check,) = explain_failed_starts(with_facts([CheckResult("liveness", "violation", "", [crash])]), [kill], history)
     assert (check.findings[0].explanation is not None) == is_failed_start
 
 
@@ -114,7 +115,7 @@ def test_a_crash_is_a_failed_start_if_the_replica_was_down_after_its_restart(sta
     kill = RecordedInjection(1, "kill", 1, healed_at=10, targets=["n1"], healing="ineffective")
     kill.healing_measurements = [{"replica": "n1", "state": state, "answers": False}]
     history = [{"type": "ok", "process": 0, "replica": "n1", "time": 20}] * has_served
-    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill], history)
+    (check,) = explain_failed_starts(with_facts([CheckResult("liveness", "violation", "", [crash])]), [kill], history)
     explanation = check.findings[0].explanation
     assert (explanation and explanation.cause) == cause
 
@@ -338,11 +339,13 @@ def test_a_failed_start_names_the_replicas_with_the_same_error_and_counts_files(
         {"f": "died", "time": 5, "value": f"{name} exited unexpectedly: {text}", "replicas": [name]}
         for name, text in errors.items()
     ]
-    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill], history)
+    (check,) = explain_failed_starts(with_facts([CheckResult("liveness", "violation", "", [crash])]), [kill], history)
     explanation = check.findings[0].explanation
     assert explanation.cause == "n1 could not start again after kill #1, and n2 and n3 failed with the same error"
     assert explanation.facts[0].endswith("that were not synced, and unsynced bytes of 1 more file.")
 
     served = {"type": "ok", "process": 0, "replica": "n3", "time": 4}
-    (check,) = explain_failed_starts([CheckResult("liveness", "violation", "", [crash])], [kill], [served, *history])
+    (check,) = explain_failed_starts(
+        with_facts([CheckResult("liveness", "violation", "", [crash])]), [kill], [served, *history]
+    )
     assert check.findings[0].explanation.cause.endswith("and n2 failed with the same error")

@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page import report_page
@@ -54,13 +54,14 @@ def test_a_retried_operation_is_in_the_lane_of_its_last_attempt_and_names_the_fi
         {**read, "type": "ok", "time": 90, "replica": "n3", "attempts": 3, "result": 7},
     ]
     shown = {**read, "type": "ok", "call": 10, "return": 90, "replica": "n3", "result": 7}
-    check = CheckResult("linearizable", "violation", "", [Finding("linearizable", "stale read", "", "k", [shown])])
+    stale = Finding("linearizable", "stale read", "", "k", [shown], omission=Omission("n3", 0))
+    check = CheckResult("linearizable", "violation", "", [stale])
     (finding,) = read_findings([check], read_operations(events), [], 100)
     (lane,) = finding.picture.lanes
     assert (lane.label, [row.remark for row in lane.rows]) == ("n3", ["3 attempts, first sent to n1"])
     assert finding.served_by == "n3"
-    concurrent = replace(finding.operations[0], call=5, replica="n2")
-    assert replace(finding, operations=[concurrent, *finding.operations]).served_by is None, "either may be stale"
+    (unnamed,) = read_findings([replace(check, findings=[replace(stale, omission=None)])], [], [], 100)
+    assert unnamed.served_by is None, "the checker has not said which read is stale"
 
 
 def test_labels_name_the_key_if_the_proof_has_several():

@@ -2,44 +2,57 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.level_checker import LevelChecker
 from rashomon.harness.checkers.isolation.lost_writes import LostWrite
-from rashomon.harness.checkers.isolation.models import NAME
+from rashomon.harness.checkers.isolation.models import NAME, RW, WW
 from rashomon.harness.checkers.isolation.proofs import IsolationProof
 from rashomon.harness.checkers.isolation.sentences import (
     TransactionNames,
     explain_contradiction,
     explain_proof,
     explain_witnesses,
+    missed_write,
     proof_name,
     show_key,
 )
 from rashomon.harness.checkers.isolation.transactions import FAIL, INFO, NOWHERE, OK, TransactionHistory
-from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.result import Finding, Omission
 from rashomon.harness.checkers.text.describe import round_times, seen
 
 OUTCOME_NAMES: Final = {OK: "ok", INFO: "info", FAIL: "fail"}
 LOST_WRITE: Final = "lost write"
 
 
-def finding_from_proof(checker: LevelChecker, proof: IsolationProof) -> Finding:
-    """Return the finding that shows a proof: its anomaly, its explanation and its transactions."""
+def finding_from_proof(
+    checker: LevelChecker, proof: IsolationProof, losing_edges: Collection[int] = (WW, RW)
+) -> Finding:
+    """Return the finding that shows a proof: its anomaly, its explanation and its transactions. See `proof_name`."""
     history = checker.history
     names = TransactionNames(history)
     if proof.contradiction is not None:
         name: str = proof.contradiction.kind
         lines = explain_contradiction(history, proof.contradiction, names)
     else:
-        name, lines = proof_name(history, proof), explain_proof(history, proof, names)
+        name = proof_name(history, proof, losing_edges)
+        lines = explain_proof(history, proof, name, names)
     sentence = "\n".join([*lines, *explain_witnesses(history, proof, names)])
     transactions = [*proof.transactions(history), *proof.other_writers]
     finding = make_finding(history, name, sentence, names, transactions, proof.cycle)
-    return replace(finding, minimal=proof.is_minimal)
+    missed = None if proof.is_example else missed_write(proof)
+    omission = _omission(history, missed.edge.step, missed.edge.source) if missed else None
+    return replace(finding, minimal=proof.is_minimal, omission=omission)
+
+
+def _omission(history: TransactionHistory, write: int, reader: int) -> Omission:
+    """Return the fact that the transaction `reader` has missed the step `write`."""
+    writer = int(history.step_transaction[write])
+    read, update = int(history.line[reader]), int(history.line[writer])
+    return Omission(history.replica(reader), read, update, history.as_written(write)[2], history.replica(writer))
 
 
 def finding_from_lost_write(checker: LevelChecker, lost: LostWrite) -> Finding:
@@ -74,7 +87,8 @@ def finding_from_lost_write(checker: LevelChecker, lost: LostWrite) -> Finding:
         lines.append(f"No read found {seen(value)} from then on.")
     sentence = "\n".join(lines)
     mentioned = list(names.numbers)
-    return make_finding(history, LOST_WRITE, sentence, names, [*mentioned, *checker.other_writers(mentioned)])
+    finding = make_finding(history, LOST_WRITE, sentence, names, [*mentioned, *checker.other_writers(mentioned)])
+    return replace(finding, omission=_omission(history, lost.write, reader))
 
 
 def make_finding(

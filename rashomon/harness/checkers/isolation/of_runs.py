@@ -19,7 +19,7 @@ from rashomon.harness.checkers.isolation.requirement import RequiredLevel
 from rashomon.harness.checkers.isolation.sql_parts import sql_transactions
 from rashomon.harness.checkers.isolation.sql_runs import Standbys, check_sql_run
 from rashomon.harness.checkers.options import CheckerOptions
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.checkers.run.final_reads import describe_doubt
 from rashomon.harness.checkers.run.liveness import silent_replicas
 from rashomon.harness.checkers.run.lost_operations import (
@@ -100,10 +100,10 @@ class Isolation(Checker):
 
         def check_events(events: Sequence[Event], model: str) -> CheckResult:
             result = check_list(events, model, options.limits, is_run=True)
-            for operation in (shown for finding in (*result.findings, *result.allowed) for shown in finding.operations):
-                end = operation["index"] - 1
-                operation.update(_as_recorded(history, events[end].get("position", end)))
-            return result
+            findings, allowed = (
+                [_in_history(finding, events, history) for finding in own] for own in (result.findings, result.allowed)
+            )
+            return replace(result, findings=findings, allowed=allowed)
 
         try:
             if sql is None:
@@ -176,11 +176,16 @@ def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], s
         by_key.setdefault(write.key, []).append(structs.replace(write.transaction, f=_NOUNS[write.f]))
     losses = [LostOperations(key, len(writes), writes) for key, writes in by_key.items()]
     writers = {write.transaction.index for write in lost}
+
+    def marked(finding: Finding) -> Finding:
+        is_effect = finding.anomaly != "lost write" and finding.omission and finding.omission.update in writers
+        return replace(finding, caused_by="lost write") if is_effect else finding
+
     return replace(
         result,
         verdict="violation",
         sentence=f"the final reads show that acknowledged writes were lost; {result.sentence}",
-        findings=[_finding(lost[0], silent), *result.findings],
+        findings=[_finding(lost[0], silent), *map(marked, result.findings)],
         allowed=[other for other in result.allowed if writers.isdisjoint(shown["index"] for shown in other.operations)],
         statistics={**result.statistics, "gone": lost_operation_statistics(losses)},
         gone=describe_lost_operations(losses),
@@ -215,7 +220,21 @@ def _finding(write: MissingWrite, silent: Sequence[str]) -> Finding:
         {**transaction.as_json(), "name": names[transaction], "before": [], "place": round_times(location(transaction))}
         for transaction in sorted(transactions, key=lambda transaction: transaction.began)
     ]
-    return Finding(Isolation.name, "lost write", sentence, None, shown, max(operation["return"] for operation in shown))
+    omission = replace(Omission.of(write.transaction, write.reads[-1].transaction), value=write.value)
+    end = max(operation["return"] for operation in shown)
+    return Finding(Isolation.name, "lost write", sentence, None, shown, end, omission=omission)
+
+
+def _in_history(finding: Finding, events: Sequence[Event], history: Sequence[Event]) -> Finding:
+    """Return a finding about `events` with the transactions and their indexes as the run's history has them."""
+    recorded = {}
+    for operation in finding.operations:
+        end = operation["index"] - 1
+        recorded[operation["index"]] = operation | _as_recorded(history, events[end].get("position", end))
+    if omission := finding.omission:
+        read, update = recorded[omission.read], recorded[omission.update]
+        omission = Omission(read["replica"], read["index"], update["index"], omission.value, update["replica"])
+    return replace(finding, operations=list(recorded.values()), omission=omission)
 
 
 def _as_recorded(history: Sequence[Event], end: int) -> dict[str, Any]:

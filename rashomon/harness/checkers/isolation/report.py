@@ -27,6 +27,7 @@ from rashomon.harness.checkers.isolation.models import (
     MODELS,
     NAME,
     RW,
+    WW,
     IsolationModel,
     implied_verdict,
     strongest,
@@ -162,7 +163,9 @@ class _IsolationCheck:
             if not self._satisfies(model):
                 if self._required.name:  # otherwise the summary of the levels reports the violation
                     problems.append(f"the transactions violate {name}")
-                findings.append(finding_from_proof(self._checker, self._checker.prove(model)))
+                # In a run, only the final reads show whether a write that a read has missed is lost.
+                losing_edges = (WW,) if self._is_run else (WW, RW)
+                findings.append(finding_from_proof(self._checker, self._checker.prove(model), losing_edges))
             elif not self._satisfies(sufficient):
                 return _Outcome("unknown", [], f"the transactions satisfy {model.name} but not {sufficient.name}")
             if not self._required.name and (lost := self._lost_write()) is not None:
@@ -187,15 +190,14 @@ class _IsolationCheck:
             if self._required.model.implies(model):
                 continue
             try:
-                proof = self._checker.prove(model)
-                finding = replace(finding_from_proof(self._checker, proof), rules_out=[model.name])
+                # That a write was never read does not prove that it was lost.
+                finding = finding_from_proof(
+                    self._checker, self._checker.prove(model), (WW, RW) if has_lost_write else ()
+                )
             except Stopped:
                 continue
             if finding.anomaly != LOST_WRITE:
-                yield finding
-            elif not has_lost_write:  # the write was never read, but that does not prove that it was lost
-                misses_write = any(edge.kind == RW for edge in proof.cycle)
-                yield replace(finding, anomaly="stale read" if misses_write else "writes out of order")
+                yield replace(finding, rules_out=[model.name])
 
     def _satisfies_within_half_the_time(self, model: IsolationModel) -> bool:
         try:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, Final
+from collections.abc import Collection, Sequence
+from typing import Any, Final, NamedTuple
 
 from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
@@ -86,16 +86,42 @@ witness.
 """
 
 
-def proof_name(history: TransactionHistory, proof: IsolationProof) -> str:
-    """Return the name of the anomaly for a proof's dependency cycle, such as `write skew`."""
+class MissedEdge(NamedTuple):
+    edge: CycleEdge
+    """The rw edge from the transaction that has missed a write to the writer."""
+    is_stale: bool
+    """Whether the reader had to see the write because it began later, and not because of anything that it read or wrote."""
+
+
+def missed_write(proof: IsolationProof) -> MissedEdge | None:
+    """Return the write that a read has missed, or None if the proof's cycle has several such writes, or none.
+
+    T1 writes x, then T2 writes y, then T3 reads x without that write      a stale read
+    T1 writes x, then T2 writes y; T3 reads the old x and the new y        a read skew: T3 may have begun before T1
+    """
+    rw_count = sum(edge.kind == RW for edge in proof.cycle)
+    cycles = [proof.cycle] if rw_count else [excluded.cycle for excluded in proof.excluded_orders]
+    missed = (
+        MissedEdge(edge, cycle[position - 1].kind in (SESSION, TIME))
+        for cycle in cycles
+        for position, edge in enumerate(cycle)
+        if edge.kind == RW
+    )
+    return max(missed, key=lambda missed: missed.is_stale, default=None) if rw_count <= 1 else None
+
+
+def proof_name(history: TransactionHistory, proof: IsolationProof, losing_edges: Collection[int]) -> str:
+    """Return the name of the anomaly for a proof's dependency cycle, such as `write skew`.
+
+    `losing_edges` are the kinds of edges that prove a loss if they lead to an append that was never read.
+    """
     kinds = [edge.kind for edge in proof.cycle]
     rw_count = kinds.count(RW)
     if SESSION in kinds or TIME in kinds:
-        if rw_count <= 1 and any(edge.kind in (WW, RW) and _is_lost(history, edge) for edge in proof.cycle):
+        if rw_count <= 1 and any(edge.kind in losing_edges and _is_lost(history, edge) for edge in proof.cycle):
             return "lost write"
-        is_order_forced_by_read = any(edge.kind == RW for excluded in proof.excluded_orders for edge in excluded.cycle)
-        if rw_count == 1 or (not rw_count and is_order_forced_by_read):
-            return "stale read"
+        if missed := missed_write(proof):
+            return "stale read" if missed.is_stale else "read skew"
         if not rw_count:
             return "read from the future" if WR in kinds else "writes out of order"
     if not rw_count and not proof.excluded_orders:
@@ -122,7 +148,7 @@ class TransactionNames:
         return f"T{self.numbers[transaction]} ({location}{f', on {replica}' if replica else ''})"
 
 
-def explain_proof(history: TransactionHistory, proof: IsolationProof, names: TransactionNames) -> list[str]:
+def explain_proof(history: TransactionHistory, proof: IsolationProof, name: str, names: TransactionNames) -> list[str]:
     """Return the lines of a finding for a cycle: a headline, each inferred order of writes, and each edge with its reason."""
     if proof.is_example:
         return [
@@ -131,7 +157,7 @@ def explain_proof(history: TransactionHistory, proof: IsolationProof, names: Tra
             *_explain_cycle(history, names, proof.cycle),
         ]
     orders = [f"{_explain_order(history, names, excluded)}." for excluded in proof.excluded_orders]
-    return [_CYCLE_HEADLINES[proof_name(history, proof)], *orders, *_explain_cycle(history, names, proof.cycle)]
+    return [_CYCLE_HEADLINES[name], *orders, *_explain_cycle(history, names, proof.cycle)]
 
 
 def explain_witnesses(history: TransactionHistory, proof: IsolationProof, names: TransactionNames) -> list[str]:

@@ -104,22 +104,15 @@ class Linearizable(Checker):
         if undecided:
             part.undecided = _undecided_reason(undecided, model)
         if violated and not self.verdict_only:
-            # These modules are slow to import.
-            from rashomon.harness.checkers.linearizable.explain.findings import explain_violations
-            from rashomon.harness.checkers.run.lost_operations import find_lost_operations, without_lost_deletes
+            from rashomon.harness.checkers.linearizable.explain.findings import explain_violations  # slow to import
 
             reporter.set_phase("explaining")
             left_mb = max(_MIN_MB_TO_EXPLAIN, reporter.limits.memory_mb - round(max(0.0, budget.grown_mb())))
             limits = replace(reporter.limits, memory_mb=left_mb)
             since = final_reads_begin(history)
             part.findings = explain_violations(violated, model, limits, budget.seconds_left, since)
-            if since is not None and not were_cut_short(history, since):
-                last_round = harness_events(history, since).get(LAST_ROUND, since)
-                losses = (
-                    find_lost_operations(partition.key, partition.operations, model, since, last_round)
-                    for partition in violated
-                )
-                part.losses = list(filter(None, (loss and without_lost_deletes(loss, model) for loss in losses)))
+            if since is not None:
+                _add_losses(part, violated, model, history, since)
         elif self.linearization and not violated and not undecided:
             from rashomon.harness.checkers.linearizable.linearization import linearize_partitions  # slow to import
 
@@ -180,6 +173,27 @@ class _Part:
     linearization: dict[str, list[HistoryOperation]] = field(default_factory=dict)
     no_linearization: str = ""
     """A message that says why no linearization could be computed and what to change. Empty otherwise."""
+
+
+def _add_losses(
+    part: _Part, violated: Sequence[KeyPartition], model: Model, history: Sequence[Event], since: int
+) -> None:
+    """Compare the violated keys with the final reads, which begin at the position `since`."""
+    # These modules are slow to import.
+    from rashomon.harness.checkers.linearizable.explain.losses import with_proved_losses
+    from rashomon.harness.checkers.run.lost_operations import find_lost_operations, without_lost_deletes
+
+    is_complete = not were_cut_short(history, since)
+    last_round = harness_events(history, since).get(LAST_ROUND, since)
+    findings = []
+    for partition in violated:
+        operations = partition.operations
+        loss = find_lost_operations(partition.key, operations, model, since, last_round) if is_complete else None
+        if loss := loss and without_lost_deletes(loss, model):
+            part.losses.append(loss)
+        own = [finding for finding in part.findings if finding.key == partition.key]
+        findings += with_proved_losses(own, operations, loss, model, since)
+    part.findings = findings
 
 
 def _join_statistics(parts: Sequence[dict[str, Any]]) -> dict[str, Any]:

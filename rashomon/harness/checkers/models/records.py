@@ -29,7 +29,7 @@ from rashomon.harness.checkers.models.shared.convergence import (
 )
 from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, failed_write_seen, invoked
 from rashomon.harness.checkers.models.traits import ModelTraits
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.checkers.rule_checker import RuleChecker
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, recorded_conditions
 from rashomon.harness.checkers.run.replica_gap import ReplicaGap
@@ -148,7 +148,7 @@ class Records(EventualModel):
             f"The final list of {node_of(read)} began at {called(read)}, and did not contain it.",
             "" if holder is None else f"The final list of {node_of(holder)} contained it.",
         ]
-        return self.finding(LOST, lines, [*dict.fromkeys([create, proof, read])])
+        return self.finding(LOST, lines, [create, proof, read], omission=Omission.of(create, read))
 
     def _explain_unexpected(self, create: HistoryOperation, read: HistoryOperation) -> Finding:
         value, seen = show(create.value), f"A list of {node_of(read)} contained it at {returned(read)}."

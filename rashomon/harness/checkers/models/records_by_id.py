@@ -9,7 +9,7 @@ from typing import NamedTuple
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
 from rashomon.harness.checkers.models.shared.convergence import HAS_FINAL_PHASE, node_of, split_operations
 from rashomon.harness.checkers.models.shared.wording import acknowledged
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.checkers.text.describe import called, returned
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.history.values import show
@@ -88,4 +88,4 @@ def _explain_missing(model: RuleModel, missing: ReadRecord) -> Finding:
         f"{show(reads[0].result)}.",
         "" if holder is None else f"{node_of(holder)} returned the record at {returned(holder)}.",
     ]
-    return model.finding(LOST, lines, [create, reads[0]])
+    return model.finding(LOST, lines, [create, reads[0]], omission=Omission.of(create, reads[0]))

@@ -8,8 +8,8 @@ like a stale read, because the next write replaces the missing one anyway:
 A finding is an effect of the loss if all of these hold:
 
 - The run has a finding that proves a loss, and the anomaly is one that such a loss can cause.
-- The finding's last operation missed a value that an earlier operation had written or seen, and no client saw it again.
-- Nothing else that the last operation missed was seen again. Otherwise the data still existed, and the read was only stale.
+- The finding's read, or else its last operation, missed a value that had been written or seen, and no client saw it again.
+- Nothing else that this operation missed was seen again. Otherwise the data still existed, and the read was only stale.
 - A fault came between the two operations. In a run without faults, they overlap the proof of a loss instead.
 """
 
@@ -59,8 +59,6 @@ def mark_effects_of_losses(results: Sequence[CheckResult], history: Sequence[Eve
     findings = [finding for result in results if result.verdict == "violation" for finding in result.findings]
     losses = [finding for finding in findings if finding.anomaly in EFFECTS_BY_LOSS]
     names = {finding.anomaly for finding in losses}
-    if any(is_lost_in_the_end(finding, result) for result in results for finding in result.findings):
-        names.add("lost write")
     cause_by_anomaly = {effect: name for name in sorted(names) for effect in EFFECTS_BY_LOSS[name]}
     suspects = [finding for finding in findings if finding.anomaly in cause_by_anomaly and _is_builtin_proof(finding)]
     if not suspects:
@@ -69,22 +67,12 @@ def mark_effects_of_losses(results: Sequence[CheckResult], history: Sequence[Eve
     spans = spans or [_span(loss.operations) for loss in losses if _is_builtin_proof(loss)]
     keys = {key for finding in suspects for operation in finding.operations for key in _accesses(operation)}
     accesses_by_key = _accesses_in(history, keys)
-    effects = [finding for finding in suspects if _shows_rollback(finding.operations, accesses_by_key, spans)]
+    effects = [finding for finding in suspects if _shows_rollback(finding, accesses_by_key, spans)]
 
     def mark(finding: Finding) -> Finding:
         return replace(finding, caused_by=cause_by_anomaly[finding.anomaly]) if finding in effects else finding
 
     return [replace(result, findings=list(map(mark, result.findings))) for result in results]
-
-
-def is_lost_in_the_end(finding: Finding, result: CheckResult) -> bool:
-    """Return whether a finding is a stale read of a key whose last writes the final reads show to be lost.
-
-    A checker may report only the first contradiction on a key, which can be a stale read even if data was lost.
-    """
-    lost_writes = result.statistics.get("gone")
-    is_lost = isinstance(lost_writes, dict) and finding.key in lost_writes.get("by_key", ())
-    return finding.anomaly == "stale read" and is_lost
 
 
 def _is_builtin_proof(finding: Finding) -> bool:
@@ -152,10 +140,10 @@ def _accesses_in(history: Sequence[Event], keys: set[str]) -> dict[str, list[_Ac
     return by_key
 
 
-def _shows_rollback(
-    proof: Sequence[_Operation], accesses_by_key: Mapping[str, list[_Access]], spans: Sequence[_Span]
-) -> bool:
-    last_operation = max(proof, key=lambda operation: operation["return"] or 0)
+def _shows_rollback(finding: Finding, accesses_by_key: Mapping[str, list[_Access]], spans: Sequence[_Span]) -> bool:
+    proof = finding.operations
+    reads = [operation for operation in proof if finding.omission and operation.get("index") == finding.omission.read]
+    last_operation = max(reads or proof, key=lambda operation: operation["return"] or 0)
     earlier_accesses = [_accesses(operation) for operation in proof if operation is not last_operation]
     has_vanished_value = False
     for key, last in _accesses(last_operation).items():

@@ -20,7 +20,6 @@ from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND, WAITED_FOR_DATA
 from rashomon.harness.checkers.run.final_reads import STOPPED_WAITING, final_reads_begin, harness_events
-from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.history.events import Event
 
@@ -41,7 +40,7 @@ def without_unconfirmed_losses(results: Sequence[CheckResult], history: Sequence
 
 
 def _as_missing(result: CheckResult) -> CheckResult:
-    findings = [_renamed(finding, result) for finding in result.findings]
+    findings = [_renamed(finding) for finding in result.findings]
     if findings == result.findings and not result.gone:
         return result
     statistics = {name: value for name, value in result.statistics.items() if name != "gone"}
@@ -54,8 +53,8 @@ def _as_missing(result: CheckResult) -> CheckResult:
     return replace(renamed, verdict="unknown", sentence=sentence, unmet=WAITED_FOR_DATA)
 
 
-def _renamed(finding: Finding, result: CheckResult) -> Finding:
-    if finding.anomaly in (*LOSSES, "resurrected element") or is_lost_in_the_end(finding, result):
+def _renamed(finding: Finding) -> Finding:
+    if finding.anomaly in (*LOSSES, "resurrected element"):
         anomaly = MISSING_WRITE
     elif guarantee_of(finding.anomaly) == DELETES_KEPT:
         anomaly = MISSING_DELETE

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.limits import Budget, Stopped, max_operations
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.result import CheckResult, Finding, Verdict, sort_findings
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events_in_parts
 
@@ -101,7 +101,12 @@ class SinglePassChecker(Checker):
         return len(keys)
 
     def add_finding(
-        self, anomaly: Anomaly, sentence: str, history: KeyHistory, proof: Sequence[HistoryOperation]
+        self,
+        anomaly: Anomaly,
+        sentence: str,
+        history: KeyHistory,
+        proof: Sequence[HistoryOperation],
+        omission: Omission | None = None,
     ) -> None:
         """Record a violation. `proof` lists the operations that prove it, the most important first, since it may be
         truncated.
@@ -113,7 +118,16 @@ class SinglePassChecker(Checker):
         operations = [operation.as_json() for operation in in_order]
         is_complete = len(proof) <= _MAX_SHOWN
         self.findings.append(
-            Finding(self.name, anomaly, sentence, history.key, operations, prefix_end=end, minimal=is_complete)
+            Finding(
+                self.name,
+                anomaly,
+                sentence,
+                history.key,
+                operations,
+                prefix_end=end,
+                minimal=is_complete,
+                omission=omission,
+            )
         )
 
     def count(self, name: str, more: int = 1) -> None:

@@ -6,7 +6,6 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.assertions import FAILED_ASSERTION
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
@@ -156,18 +155,11 @@ _DEFAULT_QUESTION = _ClientQuestion(
 )
 
 
-def points_at_system(finding: Finding) -> bool:
-    """Return whether a finding indicates a known kind of bug in the system itself, which can occur even with a single
-    replica.
-    """
-    return IGNORED_ON_MISSING_KEY in finding.sentence
-
-
 def may_come_from_resending(finding: Finding) -> bool:
     """Return whether a change that took effect twice could explain a finding. Only a delete can make a key disappear."""
     operations = finding.operations
     functions = {operation.get("f") for operation in operations}
-    has_other_cause = points_at_system(finding) or finding.anomaly in (NO_PROGRESS, CRASHED, FAILED_ASSERTION)
+    has_other_cause = finding.ignores_expected_value or finding.anomaly in (NO_PROGRESS, CRASHED, FAILED_ASSERTION)
     if has_other_cause or functions <= {*READING}:
         return False
     return DELETE in functions or _empty_result(operations) is None
@@ -182,11 +174,13 @@ def question_of_client(
     `has_passed` is true if the client has passed `rashomon check-client`. `followers` lists the replicas that
     acknowledged the lost writes, if none of them was the leader at the time.
     """
-    if points_at_system(finding):
+    if finding.ignores_expected_value:
         return ""
     anomaly = finding.anomaly
     question = _QUESTION_BY_ANOMALY.get(anomaly, _DEFAULT_QUESTION)
     operations = finding.operations
+    if anomaly == "failed write seen" and all(operation.get("type") != "fail" for operation in operations):
+        question = _QUESTION_BY_ANOMALY["value from nowhere"]  # a repeated cas is rejected because of its first attempt
     if any(operation.get("f") == TRANSACTION for operation in operations):
         return _COMMIT_QUESTION if anomaly == "lost write" else _TRANSACTION_QUESTION
     nothing = _empty_result(operations)

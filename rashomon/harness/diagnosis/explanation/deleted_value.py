@@ -7,7 +7,6 @@ n1 returned 999000014 at 8.020 s.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -19,9 +18,8 @@ from rashomon.harness.diagnosis.explanation.path_cause import PathCause
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import seconds
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.functions import DELETE, READS
+from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.tracers import tracers_in
 
 
 class MissedDelete(NamedTuple):
@@ -30,18 +28,6 @@ class MissedDelete(NamedTuple):
     delete: HistoryOperation
     read: HistoryOperation
     tracer: str
-
-
-def find_missed_delete(proof: Sequence[HistoryOperation]) -> MissedDelete | None:
-    """Return the delete that a proof's last read of a value has missed, if it is the proof's last change."""
-    succeeded = sorted(
-        (operation for operation in proof if operation.type == "ok"), key=lambda operation: operation.call_ns
-    )
-    changes = [operation for operation in succeeded if operation.f not in READS]
-    reads = [operation for operation in succeeded if operation.f in READS and tracers_in(operation.result)]
-    if not (changes and reads) or changes[-1].f != DELETE or end_ns(changes[-1]) > reads[-1].call_ns:
-        return None
-    return MissedDelete(changes[-1], reads[-1], tracers_in(reads[-1].result)[0])
 
 
 def explain_missed_delete(run: RecordedRun, missed: MissedDelete, value: SightedValue) -> MessageExplanation | None:

@@ -9,8 +9,7 @@ from itertools import pairwise
 from pathlib import PurePosixPath
 
 from rashomon.faults.processes import STILL_STARTING
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
-from rashomon.harness.checkers.run.liveness import CRASHED
+from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START, PLACE_MARK
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
@@ -43,17 +42,17 @@ def explain_failed_starts(
     failed = [fault for fault in faults if fault.healing == "failed" and _only_stops(fault)]
 
     def explained(finding: Finding) -> Finding:
-        for fault in failed if finding.anomaly == CRASHED else ():
-            replica = finding.sentence.partition(" ")[0]
-            is_later = (finding.prefix_end or 0) >= (fault.healing_at or 0)
-            has_same_error = _without_digits(fault.healing_detail) in _without_digits(finding.sentence)
-            has_same_cause = "" != _cause_kind(finding.sentence) == _cause_kind(fault.healing_detail)
-            if replica in fault.targets and is_later and (has_same_error or has_same_cause):
-                return replace(finding, explanation=_explain(replica, fault, finding.sentence, faults, history))
-        if finding.anomaly == CRASHED and (unfinished := _unfinished_restart(finding, faults, history)):
-            replica = finding.sentence.partition(" ")[0]
-            return replace(finding, explanation=_explain(replica, unfinished, finding.sentence, faults, history))
-        return finding
+        if (crash := finding.replica_exit) is None:
+            return finding
+        crashed_at = finding.prefix_end or 0
+        candidates = (
+            fault for fault in failed if crash.replica in fault.targets and crashed_at >= (fault.healing_at or 0)
+        )
+        restart = next((fault for fault in candidates if _has_same_error(fault, crash)), None)
+        restart = restart or _unfinished_restart(crash.replica, crashed_at, faults, history)
+        if restart is None:
+            return finding
+        return replace(finding, explanation=_explain(crash.replica, restart, crash.error, faults, history))
 
     # Another fault, such as a full disk or a wrong clock, may have kept the replica from starting.
     if not all(_only_stops(fault) or recorded_fault_traits(fault.fault).category == "link" for fault in faults):
@@ -62,11 +61,9 @@ def explain_failed_starts(
 
 
 def _unfinished_restart(
-    crash: Finding, faults: Sequence[RecordedInjection], history: Iterable[Event]
+    replica: str, crashed_at: int, faults: Sequence[RecordedInjection], history: Iterable[Event]
 ) -> RecordedInjection | None:
     """Return the last fault before a crash, if its replica was still starting and has refused every connection since."""
-    replica = crash.sentence.partition(" ")[0]
-    crashed_at = crash.prefix_end or 0
     earlier = [fault for fault in faults if replica in fault.targets and fault.began < crashed_at]
     is_down = bool(earlier) and earlier[-1].healing == "ineffective" and _only_stops(earlier[-1])
     if not earlier or not (is_down or earlier[-1].healing_detail == STILL_STARTING):
@@ -83,9 +80,11 @@ def _unfinished_restart(
     return earlier[-1] if is_known and all(OperationError.parse(error).while_connecting for error in errors) else None
 
 
-def _without_digits(text: str) -> str:
-    """Remove times and the numbers of replicas. A fault records only the last attempt to start one of its replicas."""
-    return re.sub(r"\d", "", text).removesuffix(".")
+def _has_same_error(fault: RecordedInjection, crash: ReplicaExit) -> bool:
+    """Ignore times and the numbers of replicas. A fault records only the last attempt to start one of its replicas."""
+    attempt = ReplicaExit.parse(crash.replica, fault.healing_detail)
+    attempted, crashed = (re.sub(r"\d", "", known.status + known.error) for known in (attempt, crash))
+    return bool(attempted and attempted in crashed) or "" != _cause_kind(crash.error) == _cause_kind(attempt.error)
 
 
 def _only_stops(fault: RecordedInjection) -> bool:
@@ -166,14 +165,14 @@ def _exited_before_serving(kind: str, since: int, history: Iterable[Event]) -> s
             continue
         if event.get("type") == "ok":
             serving.add(event.get("replica"))
-        elif event.get("f") == "died" and _cause_kind(str(event["value"])) == kind:
+        elif event.get("f") == "died" and _cause_kind(ReplicaExit.parse("", str(event["value"])).error) == kind:
             failed.update(set(event.get("replicas", ())) - serving)
     return failed
 
 
-def _cause_kind(sentence: str) -> str:
+def _cause_kind(error: str) -> str:
     """Return the words and the place of the replica's error, which are the same on every replica and in every run."""
-    line, callers = quoted_error(sentence)
+    line, callers = quoted_error(error)
     constant = _VARIABLE_PARTS.sub(" ", readable(line))
     words = re.findall(r"\w+", constant)[:_MAX_ERROR_WORDS]
     if not words:

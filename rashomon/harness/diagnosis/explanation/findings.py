@@ -8,10 +8,17 @@ from dataclasses import replace
 from functools import cached_property
 from itertools import zip_longest
 
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, TracedMessage, is_lasting_damage
-from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
+from rashomon.harness.checkers.models.eventual_counter.model import EventualCounter
+from rashomon.harness.checkers.models.eventual_set.model import EventualSet
+from rashomon.harness.checkers.result import (
+    CheckResult,
+    Finding,
+    MessageExplanation,
+    Omission,
+    TracedMessage,
+    is_lasting_damage,
+)
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.harness.checkers.text.other_keys import OTHER_KEY
 from rashomon.harness.diagnosis.explanation import proof_messages
 from rashomon.harness.diagnosis.explanation.element_fields import ElementFields
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
@@ -57,10 +64,9 @@ def explain_with_recording(
     if not findings:
         return list(checks)
     explainer = RecordingExplainer(run, history)
-    on_lost_keys = {id(finding) for check in checks for finding in check.findings if is_lost_in_the_end(finding, check)}
 
     def explain(finding: Finding) -> Finding:
-        return replace(finding, explanation=explainer.explain(finding, id(finding) in on_lost_keys))
+        return replace(finding, explanation=explainer.explain(finding))
 
     explained = _with_explanations(checks, findings, explain)
     return [replace(check, findings=_best_explained_first(check.findings)) for check in explained]
@@ -71,14 +77,14 @@ def _best_explained_first(findings: Sequence[Finding]) -> list[Finding]:
     kinds = Counter(finding.explanation.cause_kind for finding in findings if finding.explanation)
 
     def damage(finding: Finding) -> str:
-        is_explained = finding.explanation is not None or finding.sentence.startswith(OTHER_KEY)
+        is_explained = finding.explanation is not None or finding.other_key is not None
         return "" if is_explained and not is_lasting_damage(finding) else finding.anomaly
 
     def quality(finding: Finding) -> tuple[bool, int, bool, bool]:
         explanation = finding.explanation or MessageExplanation("", [], [])
         frequency = kinds[explanation.cause_kind] if explanation.cause_kind else 0
         # Responses that are mixed up between keys also look like stale reads.
-        return finding.sentence.startswith(OTHER_KEY), frequency, bool(explanation.cause), bool(explanation.facts)
+        return finding.other_key is not None, frequency, bool(explanation.cause), bool(explanation.facts)
 
     ranked_by_damage: dict[str, deque[Finding]] = defaultdict(deque)
     for finding in sorted(findings, key=quality, reverse=True):
@@ -156,13 +162,13 @@ class _FindingExplainer:
 
     def _missing_element(self, finding: Finding) -> int | None:
         """Return the value of the missing update if reads list such values. The delta of a counter cannot be followed."""
-        omission = finding.omission
+        omission = _unspread(finding)
         if omission is None or type(omission.value) is not int:
             return None
         return omission.value if isinstance(self._operations[omission.read].result, list | tuple) else None
 
     def _explain_update(self, finding: Finding) -> TracedCause | None:
-        omission = finding.omission
+        omission = _unspread(finding)
         if omission is None or omission.update is None or omission.origin is None or omission.node is None:
             return None
         add, read = self._operations[omission.update], self._operations[omission.read]
@@ -184,7 +190,7 @@ class _FindingExplainer:
         traffic, stores = self._traffic, self._stores
         last = max(proof, key=lambda operation: operation.call_ns)
         requests, of_last = self._requests(proof), self._requests([last])
-        if finding.omission is None:
+        if _unspread(finding) is None:
             context = list(proof_messages.sent_between(traffic, proof))
             cause = stores.overwrite_of(requests, focus) or stores.stale_read(of_last, focus)
         else:  # the read is wrong because of the state that its node had learned
@@ -218,6 +224,11 @@ class _FindingExplainer:
         return (
             f"{last.replica} answered p{last.process}'s {last.f} from its own state: it received no message in between."
         )
+
+
+def _unspread(finding: Finding) -> Omission | None:
+    """Return the omission of a finding whose nodes must pass each update on. A register's node may ask others instead."""
+    return finding.omission if finding.checker in (EventualSet.name, EventualCounter.name) else None
 
 
 def _exchanges(messages: Iterable[SentMessage]) -> list[SentMessage]:

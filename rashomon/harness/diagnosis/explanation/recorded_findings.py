@@ -10,7 +10,7 @@ from typing import Any
 
 from rashomon.harness.checkers.result import Finding, MessageExplanation, is_lasting_damage
 from rashomon.harness.clusters.recording import RecordedTraffic
-from rashomon.harness.diagnosis.explanation.deleted_value import MissedDelete, explain_missed_delete, find_missed_delete
+from rashomon.harness.diagnosis.explanation.deleted_value import MissedDelete, explain_missed_delete
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
 from rashomon.harness.diagnosis.explanation.path_cause import ALLOW_LAG
 from rashomon.harness.diagnosis.explanation.repeated_writes import explain_repeated_write
@@ -18,34 +18,23 @@ from rashomon.harness.diagnosis.explanation.traffic import seconds
 from rashomon.harness.diagnosis.explanation.value_path import explain_missed_write
 from rashomon.harness.diagnosis.explanation.write_path import WritePath
 from rashomon.harness.diagnosis.explanation.written_values import MissedWrite, WrittenValues
+from rashomon.harness.diagnosis.facts import MAY_MISS_A_CHANGE
 from rashomon.harness.diagnosis.fault_timeline import read_roles
 from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.history.events import Event, last_time
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.operations import pair_events
+from rashomon.harness.history.functions import DELETE
+from rashomon.harness.history.operations import HistoryOperation, pair_events
+from rashomon.harness.history.tracers import tracers_in
 
-_MISSED_WRITES = (
-    "stale read",
-    "lost write",
-    "missing write",
-    "missing delete",
-    "resurrected key",
-    "order reversed",
-    "cas on a stale value",
-    "cas refused wrongly",
-    "two CAS from one value",
-    "lost element",
-    "empty although it was not",
-    "out of order",
-    "lost entry",
-    "log position taken twice",
-    "logs differ",
-    "lost mail",
-    "replica behind",
-    "replicas disagree",
+_REPEATED_WRITES = (
+    "appended twice",
+    "created twice",
+    "dequeued twice",
+    "value from nowhere",
+    "failed write seen",
+    "no such place",
 )
-"""The anomalies whose last operation may have missed a write."""
-_REPEATED_WRITES = ("appended twice", "created twice", "dequeued twice", "value from nowhere", "no such place")
 _MAX_REPEATED = 3
 _MAX_ADDRESSES = 50
 
@@ -63,7 +52,7 @@ class RecordedCluster:
 
 
 def is_about_a_value(finding: Finding) -> bool:
-    return finding.anomaly in (*_MISSED_WRITES, *_REPEATED_WRITES)
+    return finding.anomaly in (*MAY_MISS_A_CHANGE, *_REPEATED_WRITES)
 
 
 class RecordingExplainer:
@@ -71,7 +60,9 @@ class RecordingExplainer:
         paired = pair_events(history)
         operations = [*paired.operations, *paired.failed]
         self._cluster = cluster
-        self._operation_by_index = {operation.index: operation for operation in operations}
+        self._operation_by_index: dict[int | None, HistoryOperation] = {
+            operation.index: operation for operation in operations
+        }
         self._values = WrittenValues(operations, history)
         self._faults = find_injections(history)
         self._end_ns = last_time([*history[-1:], *cluster.statuses])
@@ -86,28 +77,28 @@ class RecordingExplainer:
             cluster.recording, self._values, timeline, self._faults, cluster.part_by_replica, cluster.is_plain
         )
 
-    def explain(self, finding: Finding, is_on_lost_key: bool) -> MessageExplanation | None:
-        """Explain a finding. `is_on_lost_key` says that the final reads lack the last writes of its key."""
+    def explain(self, finding: Finding) -> MessageExplanation | None:
         for tracer in self._values.repeated(finding, self._operation_by_index)[:_MAX_REPEATED]:
             if self._run and (explanation := explain_repeated_write(self._run, tracer)):
                 return self._with_addresses(replace(explanation, values=[tracer]))
-        if finding.anomaly not in _MISSED_WRITES:
+        if finding.anomaly not in MAY_MISS_A_CHANGE:
             return None
-        proof = [self._operation_by_index.get(operation.get("index", -1)) for operation in finding.operations]
-        if missed_delete := find_missed_delete(list(filter(None, proof))):
-            return self._explain_missed_delete(missed_delete)
+        if omission := finding.omission:
+            update, read = map(self._operation_by_index.get, (omission.update, omission.read))
+            if update and read and update.f == DELETE and (tracers := tracers_in(read.result)):
+                return self._explain_missed_delete(MissedDelete(update, read, tracers[0]))
         missed = self._values.missed_write(finding, self._operation_by_index)
         if missed is None and self._values.write_by_tracer:
             return _no_path("the proof has no missed write whose value can be recognized in the traffic")
         if missed is None:
             return None
         is_lost = is_lasting_damage(finding)
-        last_misses = self._values.missed_in_the_end(missed) if is_lost or is_on_lost_key else []
+        last_misses = self._values.missed_in_the_end(missed) if is_lost else []
         if last_misses and any(
             read.call_ns > missed.observer.call_ns for read in self._values.reads_of(missed.tracer, math.inf)
         ):
             missed = last_misses[0]  # the write still existed after the proof's read
-        explanation = self._explain_missed(finding, missed, is_lost or bool(last_misses))
+        explanation = self._explain_missed(finding, missed, is_lost)
         if explanation.cause:
             return explanation
         # The proof's read may only have been stale. Later reads then show why the write is gone.

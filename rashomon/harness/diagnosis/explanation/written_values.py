@@ -1,4 +1,4 @@
-"""Finds the write behind a value, and the write that a finding's last operation has missed. See `history/tracers.py`."""
+"""Finds the write behind a value, and the write that a finding's read has missed. See `history/tracers.py`."""
 
 from __future__ import annotations
 
@@ -101,52 +101,22 @@ class WrittenValues:
         ]
 
     def missed_write(self, finding: Finding, operation_by_index: Mapping[Any, HistoryOperation]) -> MissedWrite | None:
-        """Return the latest write of a proof that its last operation has missed, or None if that write has no tracer."""
-        proof = [operation_by_index.get(operation.get("index")) for operation in finding.operations]
-        succeeded = [operation for operation in proof if operation is not None and operation.type == "ok"]
-        if finding.anomaly == "replica behind":  # the last read may be that of a replica which has the write
-            written = set(map(self.tracer_of, succeeded))
-            succeeded = [operation for operation in succeeded if written.isdisjoint(tracers_in(operation.result))]
-        missed = self._missed_by_last(succeeded, finding, operation_by_index)
-        # A read of a newer value has missed nothing. The proof's previous read was then the stale one.
-        while missed and finding.omission is None and self._has_seen_newer_value(missed):
-            earlier = (operation for operation in succeeded if operation.call_ns < missed.observer.call_ns)
-            last_read_ns = max((operation.call_ns for operation in earlier if operation.f in READS), default=-1)
-            succeeded = [operation for operation in succeeded if operation.call_ns <= last_read_ns]
-            missed = self._missed_by_last(succeeded, finding, operation_by_index)
-        return missed
-
-    def _has_seen_newer_value(self, missed: MissedWrite) -> bool:
-        return missed.older is not None and end_ns(missed.write) < self.write_by_tracer[missed.older].call_ns
-
-    def _missed_by_last(
-        self,
-        succeeded: Sequence[HistoryOperation],
-        finding: Finding,
-        operation_by_index: Mapping[Any, HistoryOperation],
-    ) -> MissedWrite | None:
-        if not succeeded:
+        """Return the write of a finding's omission, or None if it has no tracer or was not complete before the read."""
+        omission = finding.omission
+        if omission is None or (observer := operation_by_index.get(omission.read)) is None:
             return None
-        observer = max(succeeded, key=lambda operation: operation.call_ns)
-        if finding.omission is not None:
-            observer = operation_by_index.get(finding.omission.read, observer)
-        seen = set(self._seen_by(observer))
-        witness_by_tracer = {
-            tracer: operation
-            for operation in succeeded
-            if (operation.return_ns or 0) <= observer.call_ns
-            for tracer in self._proved_by(operation)
-            if tracer in self.write_by_tracer and tracer not in seen
-        }
-        if finding.omission is not None and (omitted := tracers_in(finding.omission.value)):
-            witness_by_tracer = {tracer: witness_by_tracer[tracer] for tracer in omitted if tracer in witness_by_tracer}
-        if not witness_by_tracer:
+        update = operation_by_index.get(omission.update)
+        tracer = self.tracer_of(update) if update else next(iter(tracers_in(omission.value)), None)
+        if tracer is None or tracer not in self.write_by_tracer:
             return None
-        tracer = max(witness_by_tracer, key=lambda tracer: self.write_by_tracer[tracer].call_ns)
         write = self.write_by_tracer[tracer]
-        is_acknowledged = write.type == "ok" and (write.return_ns or 0) <= observer.call_ns
-        older = seen.pop() if write.f in SETS_VALUE and len(seen) == 1 else None
-        witness = write if is_acknowledged else witness_by_tracer[tracer]
+        proof = filter(None, (operation_by_index.get(operation.get("index")) for operation in finding.operations))
+        witnesses = (write, *(operation for operation in proof if tracer in self._seen_by(operation)))
+        earlier = (witness for witness in witnesses if witness.type == "ok" and end_ns(witness) <= observer.call_ns)
+        if (witness := next(earlier, None)) is None:
+            return None
+        seen = self._seen_by(observer)
+        older = seen[0] if write.f in SETS_VALUE and len(seen) == 1 else None
         return MissedWrite(write, tracer, witness, observer, older if older in self.write_by_tracer else None)
 
     def missed_in_the_end(self, missed: MissedWrite) -> list[MissedWrite]:
@@ -194,10 +164,6 @@ class WrittenValues:
         proof = filter(None, (operation_by_index.get(operation.get("index")) for operation in finding.operations))
         tracers += filter(None, (self.tracer_of(operation) for operation in proof if operation.result is False))
         return [tracer for tracer in tracers if tracer in self.write_by_tracer]
-
-    def _proved_by(self, operation: HistoryOperation) -> list[str]:
-        written = self.tracer_of(operation) if operation.result is not False else None
-        return [*self._seen_by(operation), *filter(None, [written])]
 
     @staticmethod
     def _seen_by(operation: HistoryOperation) -> list[str]:

@@ -124,6 +124,8 @@ class FindingView:
     picture: Picture | None
     """The picture of the finding's operations, or None if it has no operations."""
     crash: CrashEvidence | None = field(default=None, kw_only=True)
+    served_by: str | None = field(default=None, kw_only=True)
+    """The replica that responded to the stale read. None for other anomalies, and if that read or replica is unknown."""
     explanation: str = ""
     """What the messages behind a finding about a program show, or why a value cannot be followed."""
     cause: str = ""
@@ -134,16 +136,6 @@ class FindingView:
     def lines(self) -> FindingLines:
         """The finding's text, split into a label, a headline and details."""
         return split_finding(self.checker, self.anomaly, self.sentence)
-
-    @property
-    def served_by(self) -> str | None:
-        """The replica that responded to the stale read. None for other anomalies, and if that read or replica is unknown."""
-        if self.anomaly != "stale read" or not self.operations:
-            return None
-        *earlier, last = sorted(self.operations, key=lambda operation: operation.call)
-        is_read = last.outcome == "ok" and last.value is None and last.result is not None
-        follows_all = all((operation.returned or 0) <= last.call for operation in earlier if operation.outcome == "ok")
-        return last.replica if is_read and follows_all else None
 
 
 def read_findings(
@@ -184,6 +176,7 @@ def _view(
     key_text = plain_text(finding.key, 200) if finding.key else None
     has_one_key = all(operation.key == key_text and not operation.is_transaction for operation in proof)
     same_key = [operation for operation in operations if operation.key == key_text] if has_one_key else []
+    reader = finding.omission.node if finding.omission and finding.anomaly == "stale read" else None
     explanation = finding.explanation or MessageExplanation("", [], [])
     return FindingView(
         number=number,
@@ -199,6 +192,7 @@ def _view(
         explanation=plain_text(explanation.summary),
         cause=plain_text(explanation.cause),
         crash=finding.crash,
+        served_by=plain_text(reader, 80) if reader else None,
         facts=as_sentences(explanation.facts),
     )
 

@@ -168,7 +168,9 @@ def _findings_of_partition(
 def _finding_of_final_state(key: str, damage: Explanation) -> Finding:
     proof = sorted(damage.also_named, key=lambda operation: operation.began)
     shown = [operation.as_json() for operation in proof]
-    return Finding(_CHECKER, damage.anomaly, damage.sentence, key, shown, damage.also_named[-1].return_ns)
+    return Finding(
+        _CHECKER, damage.anomaly, damage.sentence, key, shown, damage.also_named[-1].return_ns, omission=damage.omission
+    )
 
 
 def _is_same_read(operation: HistoryOperation, read: HistoryOperation) -> bool:
@@ -256,6 +258,8 @@ def _finding(view: _View, counterexample: Counterexample, budget: Budget) -> Fin
         prefix_end=_end(view, counterexample),
         minimal=proof.is_minimal,
         suggests_initial_value=explanation.suggests_initial_value,
+        omission=explanation.omission,
+        ignores_expected_value=explanation.ignores_expected_value,
     )
 
 

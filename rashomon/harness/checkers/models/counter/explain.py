@@ -19,6 +19,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation i
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import fact, format_finding, timeline
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, did, via, what, who
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import show
@@ -121,7 +122,8 @@ def _out_of_bounds(
                     fact(late, _did),
                     f"The sum must have been at least {bounds.lowest} by then.",
                 )
-                return Explanation("counter too low", sentence, tuple(applied[:_MAX_LISTED]))
+                omission = Omission.of(applied[0] if len(applied) == 1 else None, late)
+                return Explanation("counter too low", sentence, tuple(applied[:_MAX_LISTED]), omission=omission)
             if late.result > bounds.highest:
                 sentence = format_finding(
                     "The counter returned a sum that was too high.",

@@ -8,6 +8,7 @@ from itertools import accumulate
 
 from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.checkers.models.shared.wording import action, format_finding
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS, KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 
@@ -96,7 +97,8 @@ class CounterChecker(SinglePassChecker):
                 break
             bound += add.value
             proof.append(add)
-        self.add_finding("counter too low" if low else "counter too high", sentence, history, proof)
+        omission = Omission.of(None, read) if low else None
+        self.add_finding("counter too low" if low else "counter too high", sentence, history, proof, omission)
 
 
 class _Sums:

@@ -146,7 +146,7 @@ class EventualCounter(EventualModel):
         ]
         omission = None
         if len(suspects) == 1 and len(adds) <= _MAX_SHOWN_ADDS:
-            omission = Omission(read.replica, read.index, suspects[0].index, suspects[0].value, suspects[0].replica)
+            omission = Omission.of(suspects[0], read)
         elif anomaly == "counter too low" or any(add.value < 0 for add in acknowledged):
             omission = Omission(read.replica, read.index)
         is_complete = len(adds) <= _MAX_SHOWN_ADDS

@@ -107,8 +107,7 @@ class EventualSet(EventualModel):
             f"{len(lacking):,} of {count:,} nodes lack it: {list_names(lacking)}." if others else "",
         ]
         gap = None if element.is_missing_from_last_read else MaelstromGap.ONLY_LAST_READ
-        omission = Omission(read.replica, read.index, add.index, add.value, add.replica)
-        return self.finding("lost element", lines, [add, proof, read], gap=gap, omission=omission)
+        return self.finding("lost element", lines, [add, proof, read], gap=gap, omission=Omission.of(add, read))
 
     def _explain_unexpected(self, element: Hashable, read: HistoryOperation, operations: KeyOperations) -> Finding:
         value = show(next(value for value in read.result if canonical(value) == element))

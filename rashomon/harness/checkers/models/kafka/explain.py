@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.checkers.models.kafka.steps import POLL_ALL, AssignStep, PollStep, SendStep
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
 from rashomon.harness.checkers.models.shared.wording import action
-from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.result import Finding, Omission
 from rashomon.harness.checkers.text.describe import doubt_failures
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.operations import HistoryOperation, precedes
@@ -122,20 +122,22 @@ class Findings:
         if not self._count(anomaly, entry.key, entry.identity):
             return
         facts = [_entry(entry), *_position(entry.key, position), _response(poll, entry.key, after)]
+        omission = _omission(entry.witness if entry.is_sent else None, entry.message, poll)
         if was_polled:
             headline = f"A poll of log {show(entry.key)} skipped offset {entry.offset}, which holds a message."
             rule = f"A poll may stop early, but must not return offset {after} without offset {entry.offset}."
             gap = MaelstromGap.POLL_START if position is not None and not position.is_after_poll else None
-            self._add(anomaly, entry.key, headline, facts, rule, gap)
+            self._add(anomaly, entry.key, headline, facts, rule, gap, omission)
         else:
             note = f"This poll skipped offset {entry.offset}, and no other poll returned the message."
-            self._add(anomaly, entry.key, f"{_subject(entry)} was lost.", facts, note)
+            self._add(anomaly, entry.key, f"{_subject(entry)} was lost.", facts, note, omission=omission)
 
     def passed_over(self, send: SendStep, poll: PollStep, offset: int) -> None:
         if self._count("lost entry", send.key, canonical(send.message)):
             note = f"Consumers reached offset {offset}, but no poll returned offset {send.offset}."
             facts = [_send(send), _response(poll, send.key, offset)]
-            self._add("lost entry", send.key, f"{_subject(send)} was lost.", facts, note)
+            omission = _omission(send.operation, send.message, poll)
+            self._add("lost entry", send.key, f"{_subject(send)} was lost.", facts, note, omission=omission)
 
     def missing_at_the_end(self, send: SendStep, final: PollStep, polled: KnownEntry | None) -> None:
         if self._count("lost entry", send.key, canonical(send.message)):
@@ -144,7 +146,8 @@ class Findings:
             if polled is not None and not precedes(send.operation, final.operation):
                 facts.append(_entry(polled))
             gap = None if polled is None else MaelstromGap.POLLED_ONCE
-            self._add("lost entry", send.key, f"{_subject(send)} was lost.", facts, note, gap)
+            omission = _omission(send.operation, send.message, final)
+            self._add("lost entry", send.key, f"{_subject(send)} was lost.", facts, note, gap, omission)
 
     def committed_too_high(self, assign: AssignStep, committed: int, missed: KnownEntry) -> None:
         if self._count("committed offset too high", missed.key, committed):
@@ -172,11 +175,16 @@ class Findings:
         facts: Sequence[_Fact],
         conclusion: str = "",
         gap: MaelstromGap | None = None,
+        omission: Omission | None = None,
     ) -> None:
         lines = [line for _, line in sorted(facts, key=lambda fact: fact[0].began)]
         proof = [operation for operation, _ in facts]
-        finding = self._model.finding(anomaly, [headline, *lines, conclusion], proof, gap=gap)
+        finding = self._model.finding(anomaly, [headline, *lines, conclusion], proof, gap=gap, omission=omission)
         self.described.append(replace(finding, key=key))
+
+
+def _omission(send: HistoryOperation | None, message: Any, poll: PollStep) -> Omission:
+    return replace(Omission.of(send, poll.operation), value=message)
 
 
 def _message(message: Any) -> str:

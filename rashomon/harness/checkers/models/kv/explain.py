@@ -31,11 +31,14 @@ from rashomon.harness.checkers.models.shared.wording import (
     acknowledged,
     during,
     fact,
+    failed_or_rejected,
+    failed_write_seen,
     format_finding,
     invoked,
     timeline,
 )
-from rashomon.harness.checkers.text.describe import did, what
+from rashomon.harness.checkers.result import Omission
+from rashomon.harness.checkers.text.describe import did
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -54,6 +57,7 @@ class KeyValueExplainer(OneValueExplainer[KeyValue]):
             self._deleted_value(violation)
             or _appended_twice(violation)
             or explain_lost_append(violation.shown, violation.history, violation.final_reads, values_are_unique=False)
+            or _failed_write_seen(violation, late)
             or _from_nowhere(violation, late)
             or _stale(violation, late)
             or _no_order_gives(violation, late)
@@ -181,7 +185,8 @@ def _missing(
     if early.f != "append" or not precedes(early, late):
         return None
     sentence = format_finding("A read missed an acknowledged append.", acknowledged(early), _read_without(late, early))
-    return Explanation(_lost_or_stale(history, early, late, final_reads, found_newer=False), sentence)
+    anomaly = _lost_or_stale(history, early, late, final_reads, found_newer=False)
+    return Explanation(anomaly, sentence, omission=Omission.of(early, late))
 
 
 def _skipped(
@@ -207,7 +212,7 @@ def _skipped(
         _read_without(late, early),
     )
     is_lost = _lost_or_stale(history, early, late, final_reads, found_newer=True) == "lost write"
-    return Explanation("lost write" if is_lost else "order reversed", sentence)
+    return Explanation("lost write" if is_lost else "order reversed", sentence, omission=Omission.of(early, late))
 
 
 def _may_have_replaced(operation: HistoryOperation, early: HistoryOperation, late: HistoryOperation) -> bool:
@@ -303,6 +308,28 @@ def _are_equal(first: Any, second: Any) -> bool:
     return first == second and canonical(first) == canonical(second)
 
 
+def _failed_write_seen(violation: Violation, late: HistoryOperation) -> Explanation | None:
+    """Explain a read of a value, or of a part of a value, that only failed or rejected operations tried to write."""
+    unmatched_end = _split_result(late, violation.history)[1] if isinstance(late.result, str | list) else None
+    rest = late.result[:unmatched_end] if unmatched_end else late.result
+
+    def writes_rest(write: HistoryOperation) -> bool:
+        if write.f == "append":
+            return type(write.value) is type(rest) and _ends_with(rest, write.value)
+        return write.f in ("put", "cas") and _are_equal(write.value[1] if write.f == "cas" else write.value, rest)
+
+    attempts = list(filter(writes_rest, (*violation.failed, *violation.history)))
+    if canonical(rest) == violation.model.initial() or any(
+        write.type != "fail" and write.result is not False for write in attempts
+    ):
+        return None
+    for attempt in attempts:
+        if not precedes(late, attempt):
+            headline = f"A read returned a value whose write had {failed_or_rejected(attempt)}."
+            return Explanation("failed write seen", failed_write_seen(headline, attempt, fact(late)), (attempt,))
+    return None
+
+
 def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation | None:
     """Explain a read of a value that was never written, was written only later, or that no order of the writes produces."""
     if late.result is None or any(operation.f == "get" for operation in violation.others):
@@ -332,11 +359,7 @@ def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation |
     ]
     if any(_contains(late.result, write.value[1] if write.f == "cas" else write.value) for write in writers):
         return from_nowhere(_NO_ORDER)
-    never_written = "A read returned a value that was never written."
-    for cas in violation.history:
-        if cas.f == "cas" and cas.result is False and _contains(late.result, cas.value[1]) and not precedes(late, cas):
-            return from_nowhere(never_written, f"{what(cas)} was rejected {during(cas)}.", cas)
-    return from_nowhere(never_written)
+    return from_nowhere("A read returned a value that was never written.")
 
 
 def _stale(violation: Violation, late: HistoryOperation) -> Explanation | None:
@@ -352,7 +375,7 @@ def _stale(violation: Violation, late: HistoryOperation) -> Explanation | None:
         fact(late),
         "No other operation can explain the difference.",
     )
-    return Explanation("stale read", sentence)
+    return Explanation("stale read", sentence, omission=Omission.of(None if early.f == "get" else early, late))
 
 
 def _no_order_gives(violation: Violation, late: HistoryOperation) -> Explanation:

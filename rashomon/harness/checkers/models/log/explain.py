@@ -25,6 +25,7 @@ from rashomon.harness.checkers.models.shared.wording import (
     invoked,
     timeline,
 )
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -180,7 +181,8 @@ def _missing_entry(violation: Violation, reads: Sequence[HistoryOperation]) -> E
             else:
                 continue
             sentence = format_finding(headline, earlier, action(read, f"read the log without {show(value)}"))
-            return Explanation(_lost_or_stale(violation, operation, read, [value]), sentence)
+            anomaly = _lost_or_stale(violation, operation, read, [value])
+            return Explanation(anomaly, sentence, omission=violation.omission(value, read))
     return None
 
 
@@ -283,7 +285,8 @@ def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanati
                 )
                 if late.f == "append" and anomaly == "stale read":
                     anomaly = "out of order"
-                return Explanation(anomaly, sentence, tuple(named))
+                omission = Omission.of(earlier[0] if len(earlier) == 1 else None, late)
+                return Explanation(anomaly, sentence, tuple(named), omission=omission)
     return None
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
 
-from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import has_newer_value, lost_or_stale
@@ -89,7 +88,7 @@ def _missing(violation: Violation, late: HistoryOperation, others: Sequence[Hist
                 acknowledged(operation) if operation.f == "send" else f"{_seen(operation, message)}.",
                 action(late, f"did not find {show(message)}"),
             )
-            return Explanation(_lost_or_stale(violation, operation, late, message), sentence)
+            return _explain_missing(violation, operation, late, message, sentence)
     return None
 
 
@@ -112,18 +111,21 @@ def _skipped(violation: Violation, late: HistoryOperation) -> Explanation | None
                     invoked(later),
                     action(late, f"listed {show(message)} but not {show(operation.value)}"),
                 )
-                return Explanation(_lost_or_stale(violation, operation, late, operation.value), sentence)
+                return _explain_missing(violation, operation, late, operation.value, sentence)
     return None
 
 
-def _lost_or_stale(violation: Violation, early: HistoryOperation, late: HistoryOperation, message: object) -> Anomaly:
+def _explain_missing(
+    violation: Violation, early: HistoryOperation, late: HistoryOperation, message: object, sentence: str
+) -> Explanation:
     """Classify a message that `late` did not find as lost mail or a stale read. `early` shows that the message existed."""
     found_newer = late.f == "list" and has_newer_value(violation.history, early, late, "send")
 
     def finds(operation: HistoryOperation) -> bool | None:
         return _finds(operation, message)
 
-    return lost_or_stale(violation.history, early, late, finds, "lost mail", found_newer, violation.final_reads)
+    anomaly = lost_or_stale(violation.history, early, late, finds, "lost mail", found_newer, violation.final_reads)
+    return Explanation(anomaly, sentence, omission=violation.omission(message, late))
 
 
 def _finds(operation: HistoryOperation, message: object) -> bool | None:

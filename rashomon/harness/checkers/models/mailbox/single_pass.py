@@ -6,7 +6,9 @@ from collections.abc import Hashable, Sequence
 from statistics import median
 from typing import NamedTuple
 
+from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
@@ -90,7 +92,8 @@ class MailboxChecker(SinglePassChecker):
                 acknowledged(send),
                 action(missing, f"did not find {show(send.value)}"),
             )
-            self.add_finding("stale read" if shown_later else "lost mail", sentence, history, [send, missing])
+            anomaly: Anomaly = "stale read" if shown_later else "lost mail"
+            self.add_finding(anomaly, sentence, history, [send, missing], Omission.of(send, missing))
 
     def _find_false_marks(
         self, history: KeyHistory, marks: Sequence[HistoryOperation], listings: Sequence[_Listing]

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.guarantees import DELIVERED_ONCE, ORDER_KEPT
 from rashomon.harness.checkers.models.queue.drain import Drain
 from rashomon.harness.checkers.models.queue.single_pass import QueueChecker
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding, timeline
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.result import CheckResult, Omission
 from rashomon.harness.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events
 from rashomon.harness.checkers.single_pass.base import KeyHistory
 from rashomon.harness.history.events import Event
@@ -79,14 +79,19 @@ class AtLeastOnce(QueueChecker):
         )
 
     def add_finding(
-        self, anomaly: Anomaly, sentence: str, history: KeyHistory, proof: Sequence[HistoryOperation]
+        self,
+        anomaly: Anomaly,
+        sentence: str,
+        history: KeyHistory,
+        proof: Sequence[HistoryOperation],
+        omission: Omission | None = None,
     ) -> None:
         if guarantee := _MEASURED_GUARANTEES.get(anomaly):
             first_ns = min(operation.call_ns for operation in proof)
             last_ns = max(operation.return_ns or 0 for operation in proof)
             self.irregularities.append(Irregularity(guarantee, first_ns, last_ns))
         else:
-            super().add_finding(anomaly, sentence, history, proof)
+            super().add_finding(anomaly, sentence, history, proof, omission)
 
     def check_key(self, history: KeyHistory) -> None:
         super().check_key(history)
@@ -133,4 +138,6 @@ class AtLeastOnce(QueueChecker):
             f"In total, {len(drain.missing)} values are missing from this queue." if others else "",
             f"Dequeues with an unknown outcome may have removed {len(takers)} of them." if takers else "",
         )
-        self.add_finding("lost element", sentence, history, [first, last, *others[: len(takers)], *takers])
+        self.add_finding(
+            "lost element", sentence, history, [first, last, *others[: len(takers)], *takers], Omission.of(first, last)
+        )

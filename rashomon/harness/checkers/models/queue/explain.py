@@ -23,6 +23,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
 from rashomon.harness.checkers.models.shared.wording import action, fact, format_finding, timeline
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, did
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
@@ -118,7 +119,8 @@ def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put:
                 _never_removed(violation, lost[0]),
                 _too_few_indeterminate(violation, lost, empty),
             )
-            return Explanation(_lost_or(violation, lost, put, "empty although it was not"), sentence)
+            anomaly = _lost_or(violation, lost, put, "empty although it was not")
+            return Explanation(anomaly, sentence, omission=Omission.of(lost[0], empty))
     for empty in empties[:1]:
         inside = [put for put in puts if not precedes(empty, put)]
         inside = [
@@ -132,7 +134,8 @@ def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put:
             action(empty, f"found the {container} empty"),
             f"The {container} held at least one value throughout that interval.",
         )
-        return Explanation("empty although it was not", sentence)
+        omission = Omission.of(inside[0] if len(inside) == 1 else None, empty)
+        return Explanation("empty although it was not", sentence, omission=omission)
     return None
 
 
@@ -185,7 +188,8 @@ def _skipped_value(violation: Violation, takes: Sequence[HistoryOperation], put:
             if not takers:
                 lost = [first, *(put for put in puts if put is not first and not _takers(violation, put))]
                 facts += [_never_removed(violation, first), _too_few_indeterminate(violation, lost, take)]
-                return Explanation(_lost_or(violation, lost, put, "out of order"), format_finding(headline, *facts))
+                anomaly = _lost_or(violation, lost, put, "out of order")
+                return Explanation(anomaly, format_finding(headline, *facts), omission=Omission.of(first, take))
             if all(precedes(take, taker) for taker in takers):
                 (next_taker, *_) = sorted(takers, key=lambda operation: operation.began)
                 if next_taker in violation.core:

@@ -15,7 +15,7 @@ from rashomon.harness.checkers.models.shared.wording import (
     format_finding,
     timeline,
 )
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.result import CheckResult, Omission
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, precedes
@@ -166,7 +166,9 @@ class QueueChecker(SinglePassChecker):
             if operation not in shown and canonical(operation.value) in values
         ]
         earlier = [operation for operation in equal if precedes(operation, last)]
-        self.add_finding("lost element", sentence, history, [*shown, last, *earlier, *indeterminate])
+        self.add_finding(
+            "lost element", sentence, history, [*shown, last, *earlier, *indeterminate], Omission.of(missed[0], last)
+        )
 
     def _find_reordered(self, history: KeyHistory, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
         """Find values that were dequeued out of order. Considers only values that were enqueued once and dequeued once."""

@@ -12,6 +12,7 @@ from rashomon.harness.checkers.models.model import State
 from rashomon.harness.checkers.models.register import sentences
 from rashomon.harness.checkers.models.register.clusters import is_writer, written_value
 from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, format_finding, invoked
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED
 from rashomon.harness.history.functions import DELETE, READS
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
@@ -58,7 +59,9 @@ def explain_resurrection(
     evidence = list(map(original, (*evidence, returned[0])))
     ending = "Every later read returned that value too."
     sentence = format_finding(DELETED_KEY_RETURNED, *map(_describe, evidence), ending)
-    return Explanation("resurrected key", sentence, tuple(evidence))
+    return Explanation(
+        "resurrected key", sentence, tuple(evidence), omission=Omission.of(original(delete), returned[0])
+    )
 
 
 def explain_deleted_value(
@@ -86,7 +89,7 @@ def explain_deleted_value(
     named = {*map(original, (*sources, *core)), removals[-1]}
     evidence = sorted(named, key=lambda operation: operation.began)
     sentence = format_finding("A read returned a value that had already been deleted.", *map(_describe, evidence))
-    return Explanation("stale read", sentence, tuple(evidence))
+    return Explanation("stale read", sentence, tuple(evidence), omission=Omission.of(removals[-1], late))
 
 
 def _describe(operation: HistoryOperation) -> str:

@@ -21,11 +21,13 @@ from rashomon.harness.checkers.models.shared.wording import (
     acknowledged,
     during,
     fact,
+    failed_or_rejected,
     failed_write_seen,
     format_finding,
     invoked,
     timeline,
 )
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import (
     called,
     did,
@@ -184,39 +186,31 @@ class _Explainer:
             (value,) = observed_values(observer)
             if value == self.initial or value in self.writers_by_value:
                 continue
-            for attempt in self.failed:
-                if is_writer(attempt) and written_value(attempt) == value and not precedes(observer, attempt):
-                    headline = f"{self._kind(observer)} a value whose write had failed."
+            for attempt in (*self.failed, *filter(is_failed_cas, self.history)):
+                if (
+                    attempt.f in ("write", "cas")
+                    and written_value(attempt) == value
+                    and not precedes(observer, attempt)
+                ):
+                    headline = f"{self._kind(observer)} a value whose write had {failed_or_rejected(attempt)}."
                     sentence = failed_write_seen(headline, self.original(attempt), *self._facts(observer))
                     return Explanation("failed write seen", sentence, (attempt,))
-            return self._explain_unwritten(observer, value)
+            return self._explain_unwritten(observer)
         return None
 
-    def _explain_unwritten(self, observer: HistoryOperation, value: Hashable) -> Explanation:
-        """Explain a value that was never written, and point to a likely cause, such as a rejected cas that took effect
-        anyway.
-        """
-        attempts = [
-            operation
-            for operation in self.history
-            if is_failed_cas(operation) and written_value(operation) == value and not precedes(observer, operation)
-        ]
+    def _explain_unwritten(self, observer: HistoryOperation) -> Explanation:
+        """Explain a value that no client tried to write, and point to a likely cause."""
         shown = show(_seen_json(observer))
         sentence = format_finding(f"{self._kind(observer)} a value that was never written.", *self._facts(observer))
-        if not attempts:
-            writes = ((self.original(write), _written_json(write)) for write in self.history if is_writer(write))
-            if explanation := explain_other_type(observer, _seen_json(observer), writes, sentence):
-                return explanation
-            if any(is_writer(write) and precedes(write, observer) for write in self.history):
-                return Explanation("value from nowhere", sentence)
-            hints = [initial_value_hint(shown, mentions_runs=True)]
-            if observer.f == "cas" and self.original(observer).f == "cas":
-                hints = [f"Possible cause: {IGNORED_ON_MISSING_KEY}.", initial_value_hint(shown)]
-            return Explanation("value from nowhere", format_finding(sentence, *hints), suggests_initial_value=True)
-        (first, *others) = map(self.original, attempts)
-        rejected = f"{what(first)} would have written {shown}, but was rejected {during(first)}."
-        more = f"Other rejected attempts to write {shown}: {len(others)}." if others else ""
-        return Explanation("value from nowhere", format_finding(sentence, rejected, more), (first,))
+        writes = ((self.original(write), _written_json(write)) for write in self.history if is_writer(write))
+        if explanation := explain_other_type(observer, _seen_json(observer), writes, sentence):
+            return explanation
+        if any(is_writer(write) and precedes(write, observer) for write in self.history):
+            return Explanation("value from nowhere", sentence)
+        is_cas = observer.f == "cas" and self.original(observer).f == "cas"
+        cause = f"Possible cause: {IGNORED_ON_MISSING_KEY}." if is_cas else ""
+        sentence = format_finding(sentence, cause, initial_value_hint(shown, mentions_runs=not is_cas))
+        return Explanation("value from nowhere", sentence, suggests_initial_value=True, ignores_expected_value=is_cas)
 
     def from_the_future(self) -> Explanation | None:
         """Explain a value that was seen before its write was invoked."""
@@ -295,7 +289,8 @@ class _Explainer:
             *self._facts(late),
             f"No other write of {shown} can have taken effect in between." if past or sources else "",
         )
-        return Explanation("cas on a stale value" if late.f == "cas" else "stale read", sentence)
+        omission = Omission.of(self.original(early) if is_writer(early) else None, late)
+        return Explanation("cas on a stale value" if late.f == "cas" else "stale read", sentence, omission=omission)
 
     def cas_rejected_wrongly(self) -> Explanation | None:
         """Explain a cas that was rejected although the register held its expected value throughout."""
@@ -481,7 +476,8 @@ class _Explainer:
             headline = (
                 "An acknowledged write was lost." if writer.type == "ok" else "A write that had taken effect was lost."
             )
-        return Explanation(anomaly, format_finding(headline, *before, *self._facts(late), *after, reason))
+        sentence = format_finding(headline, *before, *self._facts(late), *after, reason)
+        return Explanation(anomaly, sentence, omission=Omission.of(self.original(writer), late))
 
     def _replaced(self, older_writer: HistoryOperation, writer: HistoryOperation) -> bool:
         return writer.f == "cas" and observed_values(writer)[0] == written_value(older_writer)

@@ -18,7 +18,16 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import E
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.revisions.fast import claim, written
 from rashomon.harness.checkers.models.revisions.model import Revisions, is_change, revision_of
-from rashomon.harness.checkers.models.shared.wording import during, fact, format_finding, in_order, timeline
+from rashomon.harness.checkers.models.shared.wording import (
+    during,
+    fact,
+    failed_or_rejected,
+    failed_write_seen,
+    format_finding,
+    in_order,
+    timeline,
+)
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, via, who
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show, single_line
@@ -133,6 +142,11 @@ def _unwritten_value(violation: Violation) -> Explanation | None:
         writers = [other for other in violation.history if _may_put(other, key) and written(other) == canonical(value)]
         seen = f"{_describe(operation, key)} {during(operation)}."
         if not writers:
+            for attempt in (*violation.failed, *violation.history):
+                is_put = attempt.f in ("put", "txn") and attempt.key == key
+                if is_put and written(attempt) == canonical(value) and not precedes(operation, attempt):
+                    headline = f"A read returned a value whose write had {failed_or_rejected(attempt)}."
+                    return Explanation("failed write seen", failed_write_seen(headline, attempt, seen), (attempt,))
             return Explanation(
                 "value from nowhere", format_finding("A read returned a value that was never written.", seen)
             )
@@ -172,7 +186,9 @@ def _disagreement(violation: Violation) -> Explanation | None:
             (operation, f"{_describe(operation, key if operation in pair else None)} {during(operation)}.")
             for operation in violation.core
         ]
-        return Explanation(anomaly, format_finding(headline, *in_order(*facts)))
+        is_missed = anomaly not in ("value changed", "value from nowhere")
+        omission = Omission.of(first if is_change(first) else None, second) if is_missed else None
+        return Explanation(anomaly, format_finding(headline, *in_order(*facts)), omission=omission)
     return None
 
 

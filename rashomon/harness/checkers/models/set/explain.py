@@ -30,6 +30,7 @@ from rashomon.harness.checkers.models.shared.wording import (
     invoked,
     timeline,
 )
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
@@ -159,11 +160,11 @@ def _explain_two(violation: Violation, early: HistoryOperation, late: HistoryOpe
             f"{_describe_absent(late, value)} {during(late)}.",
             "No operation can have removed it in between.",
         )
-        return Explanation(_stale_or_lost(violation, late, element), sentence)
+        return Explanation(_stale_or_lost(violation, late, element), sentence, omission=violation.omission(value, late))
     after = f"{_describe_present(late, value)} {during(late)}.", "No operation can have added it in between."
     if early.f == "remove" and early.result is not False:
         sentence = format_finding("An element reappeared in the set after it was removed.", fact(early), *after)
-        return Explanation("resurrected element", sentence)
+        return Explanation("resurrected element", sentence, omission=Omission.of(early, late))
     absent = f"{_describe_absent(early, value)} {during(early)}."
     return Explanation("phantom element", format_finding(_PHANTOM_ELEMENT, absent, *after))
 
@@ -186,7 +187,7 @@ def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation])
             sentence = format_finding(_PHANTOM_ELEMENT, *others, f"{_describe_present(late, value)} {during(late)}.")
             return Explanation("phantom element", sentence)
         sentence = format_finding(_ELEMENT_MISSING, *others, f"{_describe_absent(late, value)} {during(late)}.")
-        return Explanation(_stale_or_lost(violation, late, element), sentence)
+        return Explanation(_stale_or_lost(violation, late, element), sentence, omission=violation.omission(value, late))
     return None
 
 
@@ -211,7 +212,8 @@ def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> 
                         invoked(late),
                         action(read, f"found {show(late.value)} but not {show(early.value)}"),
                     )
-                    return Explanation(_stale_or_lost(violation, read, canonical(early.value)), sentence)
+                    anomaly = _stale_or_lost(violation, read, canonical(early.value))
+                    return Explanation(anomaly, sentence, omission=Omission.of(early, read))
     return None
 
 

@@ -7,7 +7,14 @@ from dataclasses import dataclass, field
 from statistics import median
 
 from rashomon.harness.checkers.checker import CheckerTraits
-from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, format_finding
+from rashomon.harness.checkers.models.shared.wording import (
+    acknowledged,
+    action,
+    fact,
+    failed_write_seen,
+    format_finding,
+)
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
@@ -77,22 +84,29 @@ class SetChecker(SinglePassChecker):
         return f"{statistics['added']} elements were added: {problems or 'none was lost or resurrected'}{late}"
 
     def check_key(self, history: KeyHistory) -> None:
-        for element in _elements(history).values():
+        for value, element in _elements(history).items():
             self.count("added", sum(add.type == "ok" for add in element.adds))
             self.count("seen", bool(element.found_by))
             if not element.adds:
-                self._check_never_added(history, element)
+                self._check_never_added(history, value, element)
             elif len(element.adds) == 1 and element.adds[0].type == "ok":
                 if element.removes:
                     self._check_removed(history, element, element.adds[0])
                 else:
                     self._check_present(history, element, element.adds[0])
 
-    def _check_never_added(self, history: KeyHistory, element: _ElementHistory) -> None:
+    def _check_never_added(self, history: KeyHistory, value: Hashable, element: _ElementHistory) -> None:
         if not element.found_by:
             return
         self.count("from_nowhere")
         read = element.found_by[0]
+        for failed in history.failed:
+            if failed.f == "add" and canonical(failed.value) == value and not precedes(read, failed):
+                sentence = failed_write_seen(
+                    "A read found an element although adding it had failed.", failed, fact(read)
+                )
+                self.add_finding("failed write seen", sentence, history, [read, failed])
+                return
         sentence = format_finding("A read found an element that was never added.", fact(read))
         self.add_finding("value from nowhere", sentence, history, [read])
 
@@ -116,7 +130,7 @@ class SetChecker(SinglePassChecker):
             action(last, f"did not find {show(add.value)}"),
             "The element was never removed, and no later read found it.",
         )
-        self.add_finding("lost element", sentence, history, [add, *seen_before, last])
+        self.add_finding("lost element", sentence, history, [add, *seen_before, last], Omission.of(add, last))
 
     def _check_removed(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
         """Check that no read finds an element after its removal. The element must have been added only once."""
@@ -132,7 +146,9 @@ class SetChecker(SinglePassChecker):
                     action(read, f"found {show(remove.value)}"),
                     "The element was not added again.",
                 )
-                self.add_finding("resurrected element", sentence, history, [add, remove, read])
+                self.add_finding(
+                    "resurrected element", sentence, history, [add, remove, read], Omission.of(remove, read)
+                )
                 return
 
 

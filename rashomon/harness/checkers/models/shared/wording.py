@@ -50,7 +50,15 @@ def invoked(operation: HistoryOperation) -> str:
     return f"{what(operation)} began at {called(operation)}."
 
 
+def failed_or_rejected(write: HistoryOperation) -> str:
+    """Return the words after `had` for a write that failed, or whose result says that the system rejected it."""
+    return "failed" if write.type == "fail" else "been rejected"
+
+
 def failed_write_seen(headline: str, failed: HistoryOperation, *observations: str) -> str:
-    """Return the text of a finding about a write that failed, but whose value was seen as `observations` describe."""
+    """Return the text of a finding about a write that failed or was rejected, but whose value `observations` show."""
+    if failed.type != "fail":
+        rejection = f"{what(failed)} was rejected {during(failed)}, so it must not take effect."
+        return format_finding(headline, rejection, *observations)
     failure = f"{what(failed)} began at {called(failed)} and failed, so it must not take effect."
     return format_finding(headline, failure, *observations, doubt_failures([failed]))

@@ -9,6 +9,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import E
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, format_finding
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, returned, what
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
@@ -124,7 +125,8 @@ def _forgotten(violation: Violation) -> Explanation | None:
                 _evidence_of_write(first),
                 action(late, "found the register empty"),
             )
-            return Explanation(anomaly, sentence)
+            writes = (write for write in violation.shown if write.f == "write" and write.result is not False)
+            return Explanation(anomaly, sentence, omission=Omission.of(next(writes, None), late))
     return None
 
 

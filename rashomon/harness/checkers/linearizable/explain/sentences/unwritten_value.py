@@ -10,6 +10,7 @@ from itertools import islice
 
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_read
+from rashomon.harness.checkers.models.shared.wording import failed_write_seen
 from rashomon.harness.checkers.text.describe import called, doubt_failures, returned, via, what, who
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
@@ -63,9 +64,13 @@ def explain_unwritten_value(
         return Explanation("value from the future", sentence, (attempt,))
     unwritten = f"A client observed a value that was never written.\n{seen}.\nNo client {_PAST[write]} {show(value)}."
     for attempt in writes:
-        if not precedes(observer, attempt):
-            outcome = "reported that it was already present" if write == "add" else "was rejected"
-            return Explanation("value from nowhere", f"{unwritten}\n{what(attempt)} {outcome}.", (attempt,))
+        if precedes(observer, attempt):
+            continue
+        if write == "add":
+            sentence = f"{unwritten}\n{what(attempt)} reported that it was already present."
+            return Explanation("value from nowhere", sentence, (attempt,))
+        headline = f"A client observed a value whose {write} had been rejected."
+        return Explanation("failed write seen", failed_write_seen(headline, attempt, f"{seen}."), (attempt,))
     attempts = ((operation, operation.value) for operation in violation.history if operation.f == write)
     return explain_other_type(observer, value, attempts, unwritten) or Explanation("value from nowhere", unwritten)
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import did, returned, span
+from rashomon.harness.history.functions import TAKES_VALUE
 from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.values import canonical
 
 
 @dataclass
@@ -49,6 +52,16 @@ class Violation:
         """
         return [operation for operation in self.history if operation.began < (self.last.ended or 0)]
 
+    def omission(self, element: object, read: HistoryOperation) -> Omission:
+        """Return the fact that `read` lacks an element, with the last operation of the proof that may have inserted it."""
+        insertions = (
+            operation
+            for operation in reversed(self.shown)
+            if operation.f in TAKES_VALUE and operation.f != "remove" and operation.result is not False
+            if operation is not read and canonical(operation.value) == canonical(element)
+        )
+        return replace(Omission.of(next(insertions, None), read), value=element)
+
 
 @dataclass(frozen=True)
 class Explanation:
@@ -60,6 +73,8 @@ class Explanation:
     """Operations outside the core that the text mentions. The finding shows them too."""
     suggests_initial_value: bool = False
     """Whether the text suggests the option `--initial`."""
+    omission: Omission | None = None
+    ignores_expected_value: bool = False
 
 
 def did_by(operation: HistoryOperation) -> str:
