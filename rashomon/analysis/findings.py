@@ -12,8 +12,9 @@ from rashomon.analysis.saved_runs import find_run
 from rashomon.analysis.stack_trace import continues_after_error, stack_trace
 from rashomon.analysis.stored_setup import StoredSetup
 from rashomon.harness.checkers import guarantees
+from rashomon.harness.checkers.result import ReplicaExit
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
-from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START, NOT_RECEIVED
 from rashomon.harness.diagnosis.fault_kinds import CRASH, PAUSE, POWER_LOSS, kind_of_injection
 from rashomon.harness.diagnosis.log_lines import read_log_lines
@@ -21,6 +22,7 @@ from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.sightings import rank_of
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.values import plain_text
 from rashomon.harness.report.headline import headline_of_finding, read_causes
 from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page import FindingMessages, finding_messages, read_flows
@@ -200,8 +202,8 @@ def _with_proof(finding: AnalyzedFinding, run: RunDirectory, number: int) -> Ana
     if is_loss and explanation and explanation.cause_kind == NOT_RECEIVED:
         view = replace(view, cause="")  # it explains only the first read that missed the write
     finding = replace(finding, headline=headline_of_finding(view, causes).text)
-    if view.anomaly == CRASHED:
-        view = _show_crash(finding, view, run, result.findings[number].sentence)
+    if crash := result.findings[number].replica_exit:
+        view = _show_crash(finding, view, run, crash)
     finding.observed = [view.lines.headline, *view.lines.details]
     finding.pattern = result.nemesis if causes.faults else ""
     finding.damage = f"In one run, {result.gone}." if is_loss and result.gone else ""
@@ -211,18 +213,17 @@ def _with_proof(finding: AnalyzedFinding, run: RunDirectory, number: int) -> Ana
     return finding
 
 
-def _show_crash(finding: AnalyzedFinding, view: FindingView, run: RunDirectory, sentence: str) -> FindingView:
+def _show_crash(finding: AnalyzedFinding, view: FindingView, run: RunDirectory, crash: ReplicaExit) -> FindingView:
     """Add the replica's error to a finding. Return the view without the log lines that the stack trace shows better."""
-    replica = sentence.partition(" ")[0]
-    error = quoted_error(sentence).line
-    finding.headline = view.cause or f"{replica} crashed"
+    error = quoted_error(crash.error).line
+    finding.headline = view.cause or f"{crash.replica} crashed"
     finding.error = shorten(error.removeprefix("Caused by: "), _MAX_ERROR_LENGTH)
-    finding.trace = stack_trace(run.logs.get(replica, ""), error)
+    finding.trace = stack_trace(run.logs.get(crash.replica, ""), error)
     finding.is_error_doubtful = continues_after_error(finding.trace, error)
     if not finding.trace:
         return view
-    exit_status = view.sentence.partition("; last output: ")[0].splitlines()[-1]
-    return replace(view, sentence=f"{exit_status}. Its log shows this:")
+    event = f"At {view.ended / 1e9:.3f} s, {crash.replica} crashed: {crash.status}"
+    return replace(view, sentence=plain_text(f"{event}. Its log shows this:"))
 
 
 def _describe_start(saved: RealFinding, run: RunDirectory | None = None) -> str:

@@ -54,9 +54,14 @@ class LeaveOptions(TargetOptions):
     )
 
 
+_FIXED_MEMBERS = "the members of {} can't change"
+"""A saved search has only the text of the reason why it has skipped a pattern, so this wording is a file format."""
+
+
 def without_requirements(reason: str) -> str:
     """Shorten the reason why a membership fault is unsupported, for a user who has not asked for that fault."""
-    return re.sub(r"^\w+: (the members of .* can't change): .*", r"\1", reason)
+    stored = re.match(rf"\w+: ({_FIXED_MEMBERS.format('.*')}): ", reason)
+    return stored[1] if stored else reason
 
 
 class MembershipFault(Fault):
@@ -69,13 +74,11 @@ class MembershipFault(Fault):
     """True if injecting the fault makes the replica leave the cluster, and False if it makes the replica join."""
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if not run.changes_members and run.membership_requirements:
-            return f"{self.name}: the members of {run.system} can't change: that needs {run.membership_requirements}"
         if not run.changes_members:
-            return (
-                f"{self.name}: the members of {run.system} can't change: use a system that supports "
-                "membership changes (see `rashomon list systems`)"
-            )
+            advice = "use a system that supports membership changes (see `rashomon list systems`)"
+            if run.membership_requirements:
+                advice = f"that needs {run.membership_requirements}"
+            return f"{self.name}: {_FIXED_MEMBERS.format(run.system)}: {advice}"
         if self.options.target in _GROUP_TARGETS:
             return (
                 f"{self.name}: this fault changes one replica at a time, so target {self.options.target!r} is not "

@@ -227,6 +227,11 @@ class Finding:
         object.__setattr__(self, "sentence", round_times(self.sentence))
 
 
+def identity_of(finding: Finding) -> tuple[object, ...]:
+    """Return a key that is equal for findings of a built-in checker that show the same anomaly with the same operations."""
+    return finding.anomaly, *(operation["index"] for operation in finding.operations)
+
+
 _MAX_SIMPLE_VALUE_LENGTH = 12
 
 

@@ -47,7 +47,7 @@ from rashomon.harness.checkers.isolation.transactions import (
     TransactionHistory,
 )
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, Finding, Verdict
+from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, Finding, Verdict, identity_of
 from rashomon.harness.checkers.run.conditions import require_operations
 from rashomon.harness.checkers.run.operation_evidence import Attempts, OperationEvidence
 from rashomon.harness.errors import BadInput
@@ -150,7 +150,7 @@ class _IsolationCheck:
         self._statistics |= levels.statistics()
         sentence = levels.describe(self._statistics, self._checker.stopped)
         has_lost_write = any(finding.anomaly == LOST_WRITE for finding in findings)
-        allowed = {finding.sentence: finding for finding in self._allowed(levels.broken, has_lost_write)}
+        allowed = {identity_of(finding): finding for finding in self._allowed(levels.broken, has_lost_write)}
         sentence = f"{problem}; {sentence}" if problem else sentence
         return CheckResult(NAME, verdict, sentence, findings, self._statistics, allowed=list(allowed.values()))
 

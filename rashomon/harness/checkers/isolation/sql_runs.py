@@ -12,7 +12,7 @@ from typing import Any, Final, Literal, NamedTuple, TypedDict
 from rashomon.harness.checkers.isolation.checker import STRONGEST
 from rashomon.harness.checkers.isolation.models import MODEL_OF, NAME
 from rashomon.harness.checkers.isolation.sql_parts import SqlTransaction, events_of, on_key, suspect_keys
-from rashomon.harness.checkers.result import CheckResult, Finding, worst
+from rashomon.harness.checkers.result import CheckResult, Finding, identity_of, worst
 from rashomon.harness.history.sql_levels import SQL_LEVELS, level_on_standby
 
 PARTS: Final = "parts"
@@ -72,8 +72,8 @@ def check_sql_run(
     if not results:
         return check([], STRONGEST)
     verdict = worst(result.verdict for result in results)
-    findings = {finding.sentence: finding for result in results for finding in result.findings}
-    allowed = {finding.sentence: finding for result in results for finding in result.allowed}
+    findings = {identity_of(finding): finding for result in results for finding in result.findings}
+    allowed = {identity_of(finding): finding for result in results for finding in result.allowed}
     largest = {part.level: result for part, result in zip(parts, results, strict=True)}.values()
     statistics: dict[str, Any] = {name: sum(result.statistics[name] for result in largest) for name in _SUMMED}
     statistics[PARTS] = [summary for _, summary in checked]
@@ -86,7 +86,7 @@ def check_sql_run(
         )
     else:
         sentence = f"at {decisive[0][0].title}, {decisive[0][1].sentence}"
-    others = [finding for sentence, finding in allowed.items() if sentence not in findings]
+    others = [finding for identity, finding in allowed.items() if identity not in findings]
     return CheckResult(NAME, verdict, sentence, list(findings.values()), statistics, allowed=others)
 
 

@@ -22,7 +22,7 @@ from rashomon.harness.checkers.linearizable.scheduler import KeyPartition, shoul
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
-from rashomon.harness.checkers.result import Finding, is_lasting_damage, sort_findings
+from rashomon.harness.checkers.result import Finding, identity_of, is_lasting_damage, sort_findings
 from rashomon.harness.checkers.text.describe import did, seconds
 from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation
@@ -147,7 +147,7 @@ def _explain_here(
 def _findings_of_partition(
     partition: KeyPartition, model: Model, budget: Budget, final_reads: int | None
 ) -> list[Finding]:
-    """Return the findings for one partition. Findings with the same text, or about the same writes and values, are merged."""
+    """Return the findings for one partition. Findings with the same proof, or about the same writes and values, are merged."""
     view = _view(partition, model, budget)
     view.final_reads = final_reads
     by_subject: dict[frozenset[object], Finding] = {}
@@ -159,10 +159,7 @@ def _findings_of_partition(
         if damage is not None and _is_same_read(counterexample.failing_operation, damage.also_named[-1]):
             continue
         by_subject.setdefault(_subject(counterexample), _finding(view, counterexample, budget))
-    by_sentence: dict[str, Finding] = {}
-    for finding in by_subject.values():
-        by_sentence.setdefault(finding.sentence, finding)
-    return list(by_sentence.values())
+    return list({identity_of(finding): finding for finding in by_subject.values()}.values())
 
 
 def _finding_of_final_state(key: str, damage: Explanation) -> Finding:
