@@ -31,8 +31,8 @@ cases:
     workloads: [auction, counter, lock, log, mailbox, write-once, queue, set]
     checks: {checkers: [availability, faults]}
 
-  # Read-only transactions see an old but consistent state. The checker reports the strongest isolation level that
-  # holds.
+  # Read-only transactions see an old but consistent state. The checker reports the isolation levels that
+  # they violate.
   - systems: read-only-replicas
     workloads: list-append
 

@@ -33,5 +33,5 @@ cases:
     faults: {uneven: [latency: {links: replicas, latency_ms: 40, jitter_ms: 35, at_seconds: [1], for_seconds: 18}]}
     expect: violation
 
-  # Each copy has an old but consistent state. The checker reports the strongest isolation level that holds.
+  # Each copy has an old but consistent state. The checker reports the isolation levels that are violated.
   - systems: read-only-replicas

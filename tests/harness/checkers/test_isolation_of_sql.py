@@ -9,6 +9,8 @@ from click.testing import CliRunner
 
 from rashomon import check
 from rashomon.cli.check import check_command
+from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.errors import BadInput
 from tests.support.sql_histories import APPEND, LEVELS, READ, checked, lost_update, one_by_one, with_standby_anomaly
 
@@ -119,3 +121,19 @@ def test_edited_options_of_a_stored_run_are_rejected(tmp_path):
     store_run(tmp_path, lost_update("x@rc"), "some")
     with pytest.raises(BadInput, match=r"run\.yaml: the options of `isolation` are invalid"):
         check(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("history", "sentence"),
+    [
+        (
+            one_by_one(("n1", [[APPEND, "x", 1]]), ("n1", [[READ, "x", [1]]])),
+            "all 2 transactions satisfy read-committed; ",
+        ),
+        (lost_update("x"), "all 3 transactions satisfy read-committed, but not parallel-snapshot-isolation; "),
+    ],
+    ids=["serial", "lost update"],
+)
+def test_a_run_names_no_level_that_held_apart_from_the_required_one(history, sentence):
+    result = Isolation().check(history, CheckOptions())
+    assert result.sentence.startswith(sentence) and "strongest" not in result.statistics

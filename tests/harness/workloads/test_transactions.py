@@ -67,7 +67,7 @@ def live(workload: Workload, count: int, weights: list[int]) -> tuple[list[dict[
 def test_clients_that_work_sequentially_are_serializable(name: str) -> None:
     history, state = live(make(name), 1500, [1] * CLIENTS)
     result = Isolation().check(history, CheckOptions())
-    assert result.statistics["strongest"] == ["strict-serializable"], result.sentence
+    assert (result.statistics["broken"], result.statistics["undecided"]) == ([], []), result.sentence
     if name == "bank":
         assert Bank().check(history, CheckOptions()).verdict == "valid"
     assert len(state) > 10

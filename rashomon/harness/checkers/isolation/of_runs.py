@@ -85,12 +85,12 @@ class Isolation(Checker):
     """Checks that the transactions satisfy an isolation level, and that no acknowledged write was lost.
 
     Like Elle, the checker looks for cycles in the dependency graph of list-append or read-write register transactions.
-    It reports the strongest levels that hold. Anomalies that the required `level` permits, such as write skew under
-    snapshot isolation, are listed as allowed and do not affect the verdict.
+    It reports the weakest levels that are violated. Anomalies that the required `level` permits, such as write skew
+    under snapshot isolation, are listed as allowed and do not affect the verdict.
     """
 
     name = "isolation"
-    question = "Which isolation level do the transactions satisfy, and was an acknowledged write lost?"
+    question = "Do the transactions satisfy the required isolation level, and was an acknowledged write lost?"
     Options: ClassVar[type[LevelOptions]] = IsolationOptions
     traits = CheckerTraits(shown_by_final_reads=("lost write",), needs_one_of=(TRANSACTION,))
 

@@ -148,7 +148,11 @@ class _IsolationCheck:
         self._verdicts |= check_all_models(self._checker, [model for model in models if self._known(model) is None])
         levels = Levels({model: self._known(model) for model in models})
         self._statistics |= levels.statistics()
-        sentence = levels.describe(self._statistics, self._checker.stopped)
+        if self._is_run:  # its transactions may have had no chance to violate a stronger level
+            del self._statistics["strongest"]
+            sentence = levels.describe_required(self._required.model, self._statistics)
+        else:
+            sentence = levels.describe(self._statistics, self._checker.stopped)
         has_lost_write = any(finding.anomaly == LOST_WRITE for finding in findings)
         allowed = {identity_of(finding): finding for finding in self._allowed(levels.broken, has_lost_write)}
         sentence = f"{problem}; {sentence}" if problem else sentence
@@ -232,6 +236,13 @@ class Levels:
     def statistics(self) -> dict[str, list[str]]:
         groups = {"strongest": self.satisfied, "broken": self.broken, "undecided": self.undecided}
         return {name: [model.name for model in models] for name, models in groups.items()}
+
+    def describe_required(self, required: IsolationModel, statistics: Mapping[str, Any]) -> str:
+        """Return a summary that names no other level that holds: `all 3 transactions satisfy causal, but not serializable`."""
+        broken = _join(self.broken, "or")
+        if self._verdicts.get(required):
+            return f"{describe_count(statistics)} {required.name}" + (f", but not {broken}" if broken else "")
+        return f"the transactions do not satisfy {broken}" if broken else f"{required.name} is undecided"
 
     def describe(self, statistics: Mapping[str, Any], stopped: Stopped | None) -> str:
         """Return a summary such as `snapshot isolation, not serializable: all 3 transactions satisfy snapshot-isolation`."""
