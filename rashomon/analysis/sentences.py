@@ -115,8 +115,8 @@ def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
     cells = [cell for row in system.table.rows for cell in row.cells]
     opening = f"in {name}, " if name and system.findings else ""
     for kinds, guarantees in _by_kinds(_kinds_by_guarantee(system.table, "held")).items():
-        quoted = join_names([f"“{guarantee}”" for guarantee in guarantees])
-        yield capitalize(f"{opening}{quoted} showed no violation {circumstances(kinds)}.")
+        quoted = join_names([f'"{guarantee}"' for guarantee in guarantees])
+        yield capitalize(f"{opening}no violation of {quoted} was seen {circumstances(kinds)}.")
         opening = ""
     for state, sentence in _SENTENCE_BY_DOUBT.items():
         if affected := in_order(kind for own in _kinds_by_guarantee(system.table, state).values() for kind in own):

@@ -16,6 +16,7 @@ from rashomon.secrets.names import can_be_secret, is_secret_name
 from rashomon.secrets.set_up import PROSE_KEYS, learn_data, names_variables
 from rashomon.secrets.text import HIDDEN
 
+_LABEL_BY_VERSION = {"server": "the server reports ", "extensions": "it has the extensions ", PROGRAMS: ""}
 _SHELL_KEYS = ("start", "run", "restart", "after_each_start", "setup", "prepare", "assemble", "ready", "recover")
 _COMMENT_LINE = re.compile(r"^[ \t]*#(?!!).*\n?", re.MULTILINE)
 _MASK = "\ue000"
@@ -43,7 +44,7 @@ def read_setup(result: RunResult, file_name: str, secrets: Secrets) -> StoredSet
     """Return the set-up of a run whose description is called `file_name`. Without that name, no file is read."""
     versions = result.versions
     product = versions.get(PRODUCT, "")
-    others = [f"{name}: {versions[name]}" for name in ("server", "extensions", PROGRAMS) if name in versions]
+    others = [label + versions[name] for name, label in _LABEL_BY_VERSION.items() if name in versions]
     description = ""
     with suppress(OSError, ValueError, yaml.YAMLError):
         description = shown_yaml((result.directory / "system" / file_name).read_text("utf-8"), secrets)
@@ -88,4 +89,6 @@ class _Dumper(yaml.SafeDumper):
 
     def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
         value = value.replace(_MASK, HIDDEN)
+        if "'" in value and not {'"', "\\"} & set(value):  # single quotes would have to be doubled
+            style = '"'
         return super().represent_scalar(tag, value, "|" if "\n" in value else style)

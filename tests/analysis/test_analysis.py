@@ -106,7 +106,10 @@ def test_the_title_has_no_version_of_another_program(name, number):
 
 def test_the_answers_of_an_sql_server_name_the_product(tmp_path):
     result = RunResult(tmp_path, versions={"python": "3.11", "server": "PostgreSQL 18.6", "extensions": "citus 14.0"})
-    assert read_setup(result, "", Secrets()).version == "server: PostgreSQL 18.6; extensions: citus 14.0"
+    assert (
+        read_setup(result, "", Secrets()).version
+        == "the server reports PostgreSQL 18.6; it has the extensions citus 14.0"
+    )
 
 
 def test_a_method_of_authentication_is_not_hidden():

@@ -60,7 +60,7 @@ def test_the_files_on_the_page_load_again(tmp_path, monkeypatch):
         assert yaml.safe_load((tmp_path / name).read_text()) == yaml.safe_load(text)
     assert load_campaign(tmp_path / "finding.yaml")
     assert setup.withheld_files == [".env", "init/"]
-    assert setup.stored.version == "programs: the image postgres:bookworm"
+    assert setup.stored.version == "the image postgres:bookworm"
     assert secrets.hide("blue-heron open-sesame api_key: 123456") == "*** *** api_key: ***"
 
 

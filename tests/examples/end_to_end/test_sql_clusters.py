@@ -82,7 +82,7 @@ def test_a_short_search_tells_the_primary_from_its_standby(trial):
     )
     assert "stale read" in output.partition("With reads on standbys, which run at repeatable read")[2]
     page = Path(trial.place, output.rpartition("analysis: ")[2]).read_text()
-    assert "server: PostgreSQL " in page
+    assert "the server reports PostgreSQL " in page
     assert "BEGIN ISOLATION LEVEL REPEATABLE READ;" in page and " on n2\n" in page
     events = [event for path in trial.place.rglob("history.jsonl") for event in read_history(path)]
     commits = [event for event in events if (event["f"], event["type"]) == ("transaction", "ok")]
