@@ -1,6 +1,6 @@
 """The result of a run, as `rashomon.harness.runs.run.run` returns it and `results.json` stores it.
 
-The file is one JSON object: `"format": 1`, followed by the fields of `RunResult` in their order. `RunResult.as_json`
+The file is one JSON object: `"format": 2`, followed by the fields of `RunResult` in their order. `RunResult.as_json`
 produces it, and `rashomon.harness.report.run_directory.read_results` reads it.
 """
 
@@ -13,13 +13,13 @@ from typing import Any, Literal
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.run.error_counts import ErrorCount
-from rashomon.harness.history.circumstances import FaultCircumstances
+from rashomon.harness.history.counts import Counts, RunCounts
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.message_counts import MessageCounts
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.spec.run import Named, SystemSpec
 
-FORMAT = 1
+FORMAT = 2
 _NOT_STORED = ("directory", "injections")
 CASE_FIELDS = (
     *("campaign", "case", "seed", "cluster", "replicas", "system", "machine", "workload", "nemesis"),
@@ -119,7 +119,7 @@ class Damage:
     """The index of the first of these findings in `RunResult.findings`."""
     is_confirmed: bool = True
     """False if data was missing when the run stopped waiting for it, before `recovery_seconds` had passed."""
-    met: FaultCircumstances | None = field(default=None, compare=False)
+    met: Counts | None = field(default=None, compare=False)
     """What the faults behind the first finding have met. None without such faults, and in earlier versions."""
 
 
@@ -143,7 +143,7 @@ class GuaranteeTest:
     """With `unknown`, the name of the first rule for `held` that the run does not meet, such as `no later restart`."""
     detail: str = ""
     """With `held`, what the result rests on. Otherwise, the facts behind `reason`, if any. Version 0.4.0 stored none."""
-    met: FaultCircumstances | None = None
+    met: Counts | None = None
     """With `held`, what the faults that meet all rules have met. Earlier versions did not store it."""
 
 
@@ -180,9 +180,7 @@ class RunGuarantees:
     """For each guarantee and other kind of fault, the name of the rule that keeps it out of `passed`."""
     leaders: list[str] = field(default_factory=list)
     """What faults have to hit: `leader`, or each replica that may be the leader. Empty if nothing is required."""
-    hits: dict[str, list[str]] = field(default_factory=dict)
-    """For each kind of fault, which of `leaders` it has cut off, paused or killed."""
-    met: dict[str, FaultCircumstances] = field(default_factory=dict)
+    met: dict[str, Counts] = field(default_factory=dict)
     """For each kind of fault, what those with a measured effect have met. Earlier versions did not store it."""
 
     def passed_kinds(self, guarantee: str) -> set[str]:
@@ -340,6 +338,10 @@ class RunResult:
     """The part of `headline` that says more than the name of the anomaly, usually its cause. It can be empty."""
     missed_stale_reads: bool = False
     """Whether faults offered a chance to see a stale read, and no client took it."""
+    counts: RunCounts | None = None
+    """The successful operations by role and kind, before, during and after each fault. None for scenarios, flows,
+    interactive runs and earlier versions.
+    """
 
     def __post_init__(self) -> None:
         if describe_disqualification(self):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
 from rashomon.harness.checkers.run.liveness import observation
+from rashomon.harness.diagnosis.cell_evidence import PHRASE_BY_ZERO
 from rashomon.harness.diagnosis.consistency import tables_of_runs
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence
 from rashomon.harness.history.events import FINAL_READS
@@ -21,12 +22,19 @@ class Run:
 
     def __init__(self, *checkers, **spec):
         self.events = []
+        self.statuses = []
         self._active = []
         defaults = {"replicas": 3, "minimum_operations": 1, "patient_final_reads": True, "verifies_recovery": True}
         self.spec = spec_of(**defaults | spec, checks={"checkers": list(checkers or ["linearizable"])})
 
     def add(self, event):
         self.events.append({**event, "index": len(self.events), "time": len(self.events) * STEP_NS})
+
+    def lead(self, leader):
+        """Let every replica report its role."""
+        for replica in self.spec.replica_names:
+            status = {"replica": replica, "state": "up", "role": "leader" if replica == leader else "follower"}
+            self.statuses.append({**status, "leader": leader, "time": len(self.events) * STEP_NS})
 
     def wait(self, steps=1):
         for _ in range(steps):
@@ -76,9 +84,13 @@ class Run:
         self.add(condition_event(CAUGHT_UP, None, caught_up))
         self.checks = run_checkers(make_checkers(self.spec), self.events, check_options(self.spec))
 
+    def evidence(self, missed_stale_reads=False):
+        return GuaranteeEvidence(
+            self.spec, self.events, find_injections(self.events), missed_stale_reads, self.statuses
+        )
+
     def guarantees(self, is_sound=True, missed_stale_reads=False):
-        evidence = GuaranteeEvidence(self.spec, self.events, find_injections(self.events), missed_stale_reads)
-        return evidence.summarize(self.checks, is_sound)
+        return self.evidence(missed_stale_reads).summarize(self.checks, is_sound)
 
     def cells(self, guarantee, **circumstances):
         (table,) = tables_of_runs([("store", self.guarantees(**circumstances), "run")])
@@ -94,6 +106,12 @@ class Run:
         tests = (*guarantees.tests, *guarantees.missed)
         (reason,) = [test.reason for test in tests if (test.guarantee, test.faults) == (guarantee, kind)]
         return reason
+
+    def lacks(self, guarantee, kind, count):
+        """Return the first unmet rule of a cell, or else `count` if the cell is thin because that is zero, or else ""."""
+        return self.unmet(guarantee, kind) or (
+            count if PHRASE_BY_ZERO[count] in self.cells(guarantee)[kind].thin else ""
+        )
 
 
 def with_data(*checkers, **spec):

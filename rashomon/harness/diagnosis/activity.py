@@ -8,10 +8,11 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from rashomon.harness.history.ballast import VALUE_LENGTH, is_ballast_key
-from rashomon.harness.history.circumstances import DEQUEUE
-from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
+from rashomon.harness.history.counts import DEQUEUE, OperationKind
+from rashomon.harness.history.events import FINAL_READS, HARNESS, SERVER_ROLE, Event
 from rashomon.harness.history.functions import DELETE, OVERWRITES
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.sql_levels import STANDBY, level_of_key, level_on_standby
 from rashomon.harness.workloads.workload import Workload, keys_of, operation_of, written_keys
 from rashomon.node.machine import Operation
 
@@ -19,6 +20,14 @@ from rashomon.node.machine import Operation
 class Change(NamedTuple):
     called: int
     acknowledged: int
+    replica: str
+
+
+class Source(NamedTuple):
+    replica: str
+    server_role: str
+    """The role that an SQL server has reported with its response, or an empty string."""
+    kind: OperationKind
 
 
 @dataclass
@@ -31,8 +40,11 @@ class Activity:
     writes: list[Change] = field(default_factory=list)
     written_bytes: list[int] = field(default_factory=lambda: [0])
     """The size of all values after each number of `writes`."""
-    first_by_function: dict[str, int] = field(default_factory=dict)
-    """When each kind of change was first acknowledged."""
+    kinds: set[OperationKind] = field(default_factory=set)
+    """The kinds of all operations, including those that have failed."""
+    times_by_source: dict[Source, list[int]] = field(default_factory=dict)
+    """The times of all successful responses."""
+    final_reads_at: float = math.inf
     dequeues: list[Change] = field(default_factory=list)
     """The dequeues that have removed an element before the final reads."""
     lasting_writes: list[Change] = field(default_factory=list)
@@ -42,11 +54,14 @@ class Activity:
     """With stale reads, the lasting writes that have been served, and whose replica had seen an earlier value of the key."""
     has_overwrites: bool = False
     """Whether the workload's changes replace values."""
-    first_read: float = math.inf
-    """The first read after a write."""
-    last_read: float = -math.inf
-    last_success_by_replica: dict[str | None, int] = field(default_factory=dict)
+    reads: list[int] = field(default_factory=list)
+    """The times of the reads between the first write and the final reads."""
     harness_events: list[Event] = field(default_factory=list)
+
+    def last_success(self, replica: str) -> int:
+        return max(
+            (times[-1] for source, times in self.times_by_source.items() if source.replica == replica), default=0
+        )
 
 
 class _UnreadOverwrite(NamedTuple):
@@ -63,55 +78,58 @@ class ActivityReader:
         self._deletes_by_key: dict[str, list[Change]] = {}
         self._unread_overwrite_by_key: dict[str, _UnreadOverwrite] = {}
         self._served_overwrites_by_key: dict[str, list[Change]] = {}
-        self._served: set[tuple[str, str | None]] = set()
+        self._served: set[tuple[str, str]] = set()
         """The keys for which a replica has returned a value, each with that replica."""
-        self._written: set[tuple[str, str | None]] = set()
+        self._written: set[tuple[str, str]] = set()
         self._finally_read: set[str] = set()
 
     def read(self, history: Sequence[Event]) -> Activity:
         activity = self._activity
         called_by_process: dict[object, int] = {}
-        is_final = False
         for event in history:
             if event.get("process") == HARNESS:
                 activity.harness_events.append(event)
-                is_final = is_final or event.get("value") == FINAL_READS
+                if event.get("value") == FINAL_READS:
+                    activity.final_reads_at = min(activity.final_reads_at, event["time"])
             elif event.get("type") == "invoke":
                 called_by_process[event.get("process")] = event["time"]
-            elif event.get("type") in ("ok", "info") and "key" in event:
-                self._add(event, called_by_process.get(event.get("process"), 0), is_final)
+            elif "key" in event:
+                self._add(event, called_by_process.get(event.get("process"), 0))
         activity.lasting_writes = self._lasting(self._writes_by_key)
         activity.lasting_deletes = self._lasting(self._deletes_by_key)
         activity.lasting_overwrites = self._lasting(self._served_overwrites_by_key)
         return activity
 
-    def _add(self, event: Event, called: int, is_final: bool) -> None:
+    def _add(self, event: Event, called: int) -> None:
+        activity = self._activity
         operation = operation_of(event)
         has_succeeded = event["type"] == "ok"
+        is_read = self._is_read(operation)
+        kind = _kind_of(event, is_read)
+        activity.kinds.add(kind)
+        change = Change(called, event["time"], event.get("replica") or "")
         if has_succeeded:
-            self._activity.last_success_by_replica[event.get("replica")] = event["time"]
-        if is_final:
+            source = Source(change.replica, event.get(SERVER_ROLE, ""), kind)
+            activity.times_by_source.setdefault(source, []).append(event["time"])
+        if activity.final_reads_at < math.inf:
             self._finally_read.update(keys_of(operation) if has_succeeded else ())
-        elif self._is_read(operation) or operation["f"] == DEQUEUE:  # a dequeue leaves nothing to read back
+        elif is_read or operation["f"] == DEQUEUE:  # a dequeue leaves nothing to read back
             if has_succeeded:
                 self._add_read(event)
-            if has_succeeded and operation["f"] == DEQUEUE and event.get("result") is not None:
-                self._activity.dequeues.append(Change(called, event["time"]))
-                self._activity.first_by_function.setdefault(DEQUEUE, event["time"])
-        elif operation["f"] == DELETE or event.get("result") is not False:
+            if has_succeeded and kind.is_write:
+                activity.dequeues.append(change)
+        elif kind.is_write and event["type"] != "fail":
             had_value = operation["key"] in self._writes_by_key
             self._forget(_overwritten_keys(operation))
             if has_succeeded:
-                self._add_change(operation, event.get("replica"), Change(called, event["time"]), had_value)
+                self._add_change(operation, change, had_value)
 
     def _add_read(self, event: Event) -> None:
-        activity = self._activity
-        if activity.writes:
-            activity.first_read = min(activity.first_read, event["time"])
-            activity.last_read = event["time"]
+        if self._activity.writes:
+            self._activity.reads.append(event["time"])
         key = event["key"]
         if self._may_be_stale and event.get("result") is not None:
-            self._served.add((key, event.get("replica")))
+            self._served.add((key, event.get("replica") or ""))
             overwrite = self._unread_overwrite_by_key.get(key)
             if overwrite is not None and overwrite.value == event["result"]:
                 self._served_overwrites_by_key[key] = [overwrite.change]
@@ -123,9 +141,8 @@ class ActivityReader:
             self._unread_overwrite_by_key.pop(key, None)
             self._served_overwrites_by_key.pop(key, None)
 
-    def _add_change(self, operation: Operation, replica: str | None, change: Change, had_value: bool) -> None:
-        place = (operation["key"], replica)
-        self._activity.first_by_function.setdefault(operation["f"], change.acknowledged)
+    def _add_change(self, operation: Operation, change: Change, had_value: bool) -> None:
+        place = (operation["key"], change.replica)
         if operation["f"] == DELETE:
             if had_value and (place in self._served or not self._may_be_stale):
                 self._deletes_by_key[operation["key"]] = [change]
@@ -143,6 +160,18 @@ class ActivityReader:
 
     def _lasting(self, changes_by_key: Mapping[str, Sequence[Change]]) -> list[Change]:
         return list({change for key in self._finally_read for change in changes_by_key.get(key, ())})
+
+
+def _kind_of(response: Event, is_read: bool) -> OperationKind:
+    f, result = response["f"], response.get("result")
+    if f == TRANSACTION:
+        level = next((level_of_key(str(key)) for _, key, _ in response["value"]), "")
+        is_on_standby = response.get(SERVER_ROLE) == STANDBY
+        return OperationKind.of_transaction(not is_read, level_on_standby(level) if is_on_standby else level)
+    has_no_effect = result is None if f == DEQUEUE else result is False and f != DELETE
+    if has_no_effect and not is_read and response["type"] == "ok":
+        return OperationKind(f"{f} without effect")
+    return OperationKind(f, not is_read)
 
 
 def _overwritten_keys(change: Operation) -> list[str]:

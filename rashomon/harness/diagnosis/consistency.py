@@ -4,17 +4,17 @@
     writes are kept     held       finding 1   held    held    finding 2
     reads are current   held       finding 3   held    held    not tested
 
-The table only adds up the `RunGuarantees` of runs, and never changes a verdict. `held_rules.py` says what earns a cell.
+The table only adds up the `RunGuarantees` of runs, and never changes a verdict. `held` means that no violation occurred in
+the counts on which the cell rests. `held_rules.py` says what withholds a cell, and `cell_evidence.py` which zeros are shown.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal, NamedTuple
 
-from rashomon.faults.targets import LEADER
 from rashomon.harness.checkers.guarantees import (
     DELETES_KEPT,
     DELIVERED_ONCE,
@@ -26,11 +26,11 @@ from rashomon.harness.checkers.guarantees import (
     severity_rank,
 )
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
-from rashomon.harness.diagnosis.cell_evidence import describe_evidence, describe_never_met, misses_dequeue, why_thin
+from rashomon.harness.diagnosis.cell_evidence import NO_DEQUEUE, PHRASE_BY_ZERO, describe_evidence, why_thin, zeros_of
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
 from rashomon.harness.diagnosis.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, RESTART, in_order
-from rashomon.harness.diagnosis.held_rules import ALL_DELIVERED, LEADER_HIT, RULE_BY_NAME, RULES, LeaderHits
-from rashomon.harness.history.circumstances import FaultCircumstances
+from rashomon.harness.diagnosis.held_rules import ALL_DELIVERED, RULE_BY_NAME, RULES
+from rashomon.harness.history.counts import Counts
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.text import counted, join_names
 
@@ -69,8 +69,8 @@ class Cell:
     reason: str = field(default="", kw_only=True)
     """With `unknown` and `not tested`, why the cell has that state, and what to change."""
     rests_on: str = field(default="", kw_only=True)
-    """With `held`, the runs and the evidence."""
-    met: FaultCircumstances | None = field(default=None, kw_only=True)
+    """With `held`, or a measurement of nothing, the counts of its runs and their zeros."""
+    met: Counts | None = field(default=None, kw_only=True)
     """With `held`, what the faults of all those runs have met, if the runs have recorded it."""
     thin: str = field(default="", kw_only=True)
     """With `held`, why the evidence is thin, if it is."""
@@ -104,7 +104,7 @@ class ConsistencyTable:
     system: str
     rows: tuple[GuaranteeRow, ...]
     never_met: tuple[str, ...] = ()
-    """Sentences about the circumstances that never occurred."""
+    """A sentence for each zero that limits some cells, but does not make them thin."""
 
     @property
     def columns(self) -> list[str]:
@@ -124,11 +124,16 @@ class ConsistencyTable:
     @property
     def thin_cells(self) -> list[str]:
         """A sentence for each reason why the evidence of a `held` is thin."""
-        cells_by_reason: dict[str, dict[str, list[str]]] = {}
+        return self.name_cells(lambda _, cell: [cell.thin] if cell.thin else [])
+
+    def name_cells(self, remarks_on: Callable[[str, Cell], Iterable[str]]) -> list[str]:
+        """Return a sentence for each remark, with the cells to which it applies."""
+        cells_by_remark: dict[str, dict[str, list[str]]] = {}
         for row in self.rows:
-            for cell in filter(lambda cell: cell.thin, row.cells):
-                cells_by_reason.setdefault(cell.thin, {}).setdefault(row.guarantee, []).append(cell.faults)
-        return [f"{self._name(cells)}: {reason}." for reason, cells in cells_by_reason.items()]
+            for cell in row.cells:
+                for remark in remarks_on(row.guarantee, cell):
+                    cells_by_remark.setdefault(remark, {}).setdefault(row.guarantee, []).append(cell.faults)
+        return [f"{self._name(cells)}: {remark}." for remark, cells in cells_by_remark.items()]
 
     def _name(self, kinds_by_guarantee: Mapping[str, Sequence[str]]) -> str:
         """Name a set of cells, as in `"replicas recover" under pause and crash`."""
@@ -168,16 +173,12 @@ class TableBuilder:
     _best_by_cell: dict[tuple[str, str], tuple[GuaranteeTest | MissedTest, str]] = field(default_factory=dict)
     _held_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
     _earlier_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
-    """The runs with `held` that have not recorded their circumstances."""
-    _met_by_cell: dict[tuple[str, str], FaultCircumstances] = field(default_factory=dict)
+    """The runs with `held` that have not recorded their counts."""
+    _met_by_cell: dict[tuple[str, str], Counts] = field(default_factory=dict)
     _runs_with_missing_elements: dict[tuple[str, str], tuple[int, str]] = field(default_factory=dict)
     """By cell, the number of runs that only `ALL_DELIVERED` has kept from `held`, and the latest of them."""
-    _met_by_kind: dict[str, FaultCircumstances] = field(default_factory=dict)
-    _unrecorded_kinds: set[str] = field(default_factory=set)
-    """The kinds of fault in runs of earlier versions. It is unknown what these faults have met."""
     _doubts: set[str] = field(default_factory=set)
     _doubted_run_by_cell: dict[tuple[str, str], str] = field(default_factory=dict)
-    _leader_hits: LeaderHits = field(default_factory=LeaderHits)
     _injected_kinds: set[str] = field(default_factory=set)
     _fatal_kinds: set[str] = field(default_factory=set)
     """The kinds of fault that have stopped all replicas, and kept one from starting again."""
@@ -194,17 +195,12 @@ class TableBuilder:
         """Add everything about a run except its confirmed damage."""
         self._guarantees.update(guarantees.names)
         self._doubts.update(guarantees.doubts)
-        self._leader_hits.add(guarantees)
-        for kind, met in guarantees.met.items():
-            self._met_by_kind[kind] = _add(self._met_by_kind.get(kind), met)
         tests: list[GuaranteeTest | MissedTest] = [*guarantees.tests, *guarantees.missed]
-        if not (guarantees.met or any(test.met for test in guarantees.tests)):
-            self._unrecorded_kinds.update(test.faults for test in tests)
         for test in tests:
             cell = (test.guarantee, test.faults)
             self.columns.add(test.faults)
             self._injected_kinds.add(test.faults)
-            if isinstance(test, GuaranteeTest) and test.outcome == "held" and test.detail:
+            if isinstance(test, GuaranteeTest) and test.outcome in ("held", "measured") and test.detail:
                 self._add_evidence(cell, test.met)
             if test.reason == ALL_DELIVERED.name:
                 count, _ = self._runs_with_missing_elements.get(cell, (0, ""))
@@ -215,12 +211,12 @@ class TableBuilder:
             if not damage.is_confirmed:
                 self.add_finding(_MISSING, damage, run)
 
-    def _add_evidence(self, cell: tuple[str, str], met: FaultCircumstances | None) -> None:
+    def _add_evidence(self, cell: tuple[str, str], met: Counts | None) -> None:
         if met is None:
             self._earlier_runs_by_cell[cell] += 1
         else:
             self._held_runs_by_cell[cell] += 1
-            self._met_by_cell[cell] = _add(self._met_by_cell.get(cell), met)
+            self._met_by_cell[cell] = Counts.total([self._met_by_cell.get(cell, Counts()), met], of_one_run=False)
 
     def add_finding(self, label: str, damage: Damage, run: str) -> None:
         faults = frozenset(damage.faults or [NO_FAULT])
@@ -250,9 +246,8 @@ class TableBuilder:
             GuaranteeRow(guarantee, tuple(self._cell(guarantee, kind, sightings) for kind in columns))
             for guarantee in sorted(self._guarantees - minor, key=lambda name: (severity_rank(name), name))
         ]
-        recorded = {kind: met for kind, met in self._met_by_kind.items() if kind not in self._unrecorded_kinds}
-        never_met = describe_never_met(recorded)
-        return ConsistencyTable(self.system, tuple(rows), tuple(never_met)) if rows and columns else None
+        table = ConsistencyTable(self.system, tuple(rows))
+        return replace(table, never_met=tuple(table.name_cells(_other_zeros))) if rows and columns else None
 
     def _smallest_sightings(self) -> Iterable[_Sighting]:
         """Leave out a sighting under several kinds of fault if the same finding needs only some of them."""
@@ -302,13 +297,11 @@ class TableBuilder:
         if test.outcome == "unknown":
             return _open_cell(kind, "unknown", _explain(test.reason, test.detail), run)
         if test.outcome != "held":
-            return Cell(kind, test.outcome, (CellEntry(_describe(test), run),))
+            cell = Cell(kind, test.outcome, (CellEntry(_describe(test), run),))
+            return replace(self._held_cell(test, run), state=cell.state, evidence=cell.evidence) if test.met else cell
         for rule in RULES:
             if rule.name in self._doubts and rule.applies_to(test.guarantee, kind):
                 return _open_cell(kind, "unknown", rule.explain(), run)
-        if missing := self._leader_hits.missing(test.guarantee, kind):
-            targets = "the leader" if missing == [LEADER] else f"each of {join_names(missing)}"
-            return _open_cell(kind, "not tested", LEADER_HIT.explain(f"no conclusive run has hit {targets}"))
         return self._held_cell(test, run)
 
     def _held_cell(self, test: GuaranteeTest, run: str) -> Cell:
@@ -323,17 +316,15 @@ class TableBuilder:
             thin = why_thin(guarantee, kind, met)
         more = f"; {counted(others, 'more run')}" if others > 0 else ""
         count, doubtful_run = self._runs_with_missing_elements.get((guarantee, kind), (0, ""))
-        if (
-            count and met and misses_dequeue(guarantee, kind, met)
-        ):  # only the doubtful runs could have provoked the loss
+        if count and met and NO_DEQUEUE.limits(guarantee, kind, met):  # only the doubtful runs could have lost one
             return _open_cell(kind, "unknown", ALL_DELIVERED.explain(), doubtful_run)
         if count:
             more += f"; {counted(count, 'other run')} lacked elements that interrupted dequeues may have taken"
         return Cell(kind, "held", (CellEntry("held", run),), rests_on=evidence + more, met=met, thin=thin)
 
 
-def _add(known: FaultCircumstances | None, met: FaultCircumstances) -> FaultCircumstances:
-    return met if known is None else FaultCircumstances.total([known, met], of_one_run=False)
+def _other_zeros(guarantee: str, cell: Cell) -> list[str]:
+    return zeros_of(guarantee, cell.faults, cell.met, is_thin=False) if cell.met else []
 
 
 def _open_cell(kind: str, state: CellState, reason: str, run: str = "") -> Cell:
@@ -341,7 +332,11 @@ def _open_cell(kind: str, state: CellState, reason: str, run: str = "") -> Cell:
 
 
 def _explain(rule: str, detail: str = "") -> str:
-    return RULE_BY_NAME[rule].explain(detail) if rule in RULE_BY_NAME else _NO_REASON
+    if rule in RULE_BY_NAME:
+        return RULE_BY_NAME[rule].explain(detail)
+    if rule in PHRASE_BY_ZERO:  # it was a rule
+        return f"An earlier version did not count such runs ({PHRASE_BY_ZERO[rule]}). Let a search run longer."
+    return _NO_REASON
 
 
 def _weight(test: GuaranteeTest | MissedTest) -> tuple[int, float]:
@@ -350,7 +345,11 @@ def _weight(test: GuaranteeTest | MissedTest) -> tuple[int, float]:
     A `held` of version 0.4.0, which has no `detail`, yields to anything that a newer run says about its cell.
     """
     if isinstance(test, MissedTest) or test.outcome == "unknown":
-        return (2, RULES.index(RULE_BY_NAME[test.reason])) if test.reason in RULE_BY_NAME else (0, 0)
+        return (
+            (2, RULES.index(RULE_BY_NAME[test.reason]))
+            if test.reason in RULE_BY_NAME
+            else (2 if test.reason else 0, -1)
+        )
     if test.outcome == "held":
         return (3 if test.detail else 1), 0
     return (4 if test.outcome == "measured" else 5), test.stale_ms or test.elements

@@ -1,15 +1,14 @@
-"""Decides whether a fault has exposed a guarantee, so that the run could have seen a violation under that fault.
+"""Counts what each fault has met, and decides whether it has exposed a guarantee, so that a violation could have been seen.
 
-It measures the `FaultCircumstances` of each fault, and evaluates the rules of `rashomon.harness.diagnosis.held_rules`
-that depend on the faults and on the timing of the operations.
+It evaluates the rules of `rashomon.harness.diagnosis.held_rules` that depend on the faults and on the operations.
 """
 
 from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from functools import cached_property
 
 from rashomon.faults.cluster import CLIENT
@@ -19,16 +18,20 @@ from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.checkers.run.fault_evidence import untracked_files
 from rashomon.harness.diagnosis import held_rules as rules
 from rashomon.harness.diagnosis.activity import Activity, Change
-from rashomon.harness.diagnosis.fault_kinds import CRASH, MEMBERSHIP, POWER_LOSS, RESTART, kind_of_injection, stops_all
-from rashomon.harness.diagnosis.held_rules import LONG_OUTAGE_SECONDS, HeldRule
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.circumstances import (
-    CLEAN_EXIT,
-    EARLIER_RESTART,
-    EVENT_BY_FILE_STATE,
-    PARTIAL_FILE,
-    FaultCircumstances,
+from rashomon.harness.diagnosis.cell_evidence import RECENT_SECONDS
+from rashomon.harness.diagnosis.fault_kinds import (
+    CRASH,
+    DISK,
+    MEMBERSHIP,
+    POWER_LOSS,
+    RESTART,
+    kind_of_injection,
+    stops_all,
 )
+from rashomon.harness.diagnosis.held_rules import RULES, HeldRule
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history import counts
+from rashomon.harness.history.counts import Counts, RunCounts
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.system import EVENTUAL, System
@@ -47,16 +50,11 @@ class _ChangeTimes:
     def before(self, time: float) -> int:
         return bisect_left(self._acknowledged, time)
 
-    def last_before(self, time: float) -> int:
-        """Return when the last change before a time was acknowledged, or 0 if there was none."""
-        count = self.before(time)
-        return self._acknowledged[count - 1] if count else 0
-
-    def during(self, fault: RecordedInjection) -> int:
+    def during(self, fault: RecordedInjection) -> list[Change]:
         end = _end_of(fault)
         first = bisect_left(self._by_call, fault.began, key=lambda change: change.called)
         last = bisect_left(self._by_call, end, key=lambda change: change.called)
-        return sum(change.acknowledged < end for change in self._by_call[first:last])
+        return [change for change in self._by_call[first:last] if change.acknowledged < end]
 
 
 class Exposure:
@@ -68,54 +66,37 @@ class Exposure:
         system: System,
         activity: Activity,
         injections: Sequence[RecordedInjection],
+        table: RunCounts,
         missed_stale_reads: bool,
     ) -> None:
         self._spec = spec
         self._system = system
         self._activity = activity
+        self._takeovers_by_number = {row.number: row.takeovers for row in table.faults}
         self._missed_stale_reads = missed_stale_reads
-        self._possible = [fault for fault in injections if not fault.had_no_effect]
         self._verified = [fault for fault in injections if fault.proof == "verified"]
-        self._restarts = list(filter(_restarted_by, self._possible))
+        self._restarts = [fault for fault in injections if _restarted_by(fault) and not fault.had_no_effect]
         self._first_fault = min((fault.begun_at for fault in injections), default=math.inf)
         self._writes = _ChangeTimes(activity.writes)
         self._lasting_writes = _ChangeTimes(activity.lasting_writes)
         self._lasting_deletes = _ChangeTimes(activity.lasting_deletes)
         self._lasting_overwrites = _ChangeTimes(activity.lasting_overwrites)
         self._dequeues = _ChangeTimes(activity.dequeues)
-        self._met_by_number: dict[int | None, FaultCircumstances] = {}
+        self._met_by_number: dict[int | None, Counts] = {}
 
     def unmet_rules(self, fault: RecordedInjection | None) -> dict[HeldRule, str]:
         """Return the rules that a fault does not meet, each with its facts. The caller selects those that apply to a cell."""
-        activity = self._activity
         met = self._met_by(fault)
-        end = self._end(fault)
-        outage_end = None if fault is None else self._end_of_total_outage(fault)
-        exposed_until = end if outage_end is None else outage_end
-        allows_conflicts = self._system.consistency == EVENTUAL and activity.has_overwrites
-        is_met = {
-            rules.EARLIER_WRITE: met.writes > 0,
-            rules.LASTING_WRITE: met.lasting_writes > 0,
-            rules.LASTING_DELETE: met.lasting_deletes > 0,
-            rules.LASTING_OVERWRITE: self._lasting_overwrites.before(exposed_until) > 0 or not allows_conflicts,
-        }
+        unmet = {rule: "" for rule in RULES if met.is_zero(rule.name)}
         if fault is None:
-            is_met[rules.LATER_READ] = activity.first_read < end
-            is_met[rules.NO_LATER_RESTART] = not self._restarts
-            return {rule: "" for rule in is_met if not is_met[rule]}
-        needs_all = kind_of_injection(fault) in self._kinds_that_stop_writes
-        is_met |= {
+            return unmet | ({rules.NO_LATER_RESTART: ""} if self._restarts else {})
+        is_met = {
             rules.EFFECTIVE_FAULT: fault.proof == "verified",
-            rules.LATER_READ: fault.began < activity.last_read,
-            rules.WRITE_DURING_FAULT: needs_all or self._writes.during(fault) > 0,
             rules.CUT_OFF_READ: not self._missed_stale_reads,
-            rules.ALL_DOWN: outage_end is not None,
-            rules.RESTART_FROM_DISK: self._is_followed_by_own_restart(fault),
-            rules.MISSED_WRITES: needs_all or (_separates_servers(fault) and met.missed_writes > 0),
             rules.NO_LATER_RESTART: not any(_may_repair(restart, fault) for restart in self._restarts),
             rules.HEALED: fault.healing not in ("failed", "ineffective"),
         }
-        return {rule: "" for rule in is_met if not is_met[rule]} | self._unmet_power_rules
+        return unmet | {rule: "" for rule in is_met if not is_met[rule]} | self._unmet_power_rules(fault)
 
     @cached_property
     def leaders(self) -> list[str]:
@@ -123,8 +104,9 @@ class Exposure:
         possible = possible_leaders(self._activity.harness_events)
         return [LEADER] if len(possible) == 1 or (possible and self._system.leader_role) else possible
 
-    def hits(self) -> dict[str, list[str]]:
-        """See `RunGuarantees.hits`."""
+    @cached_property
+    def _kinds_that_hit_leader(self) -> set[str]:
+        """One run must hit all possible leaders, because each cluster elects its own."""
         members = self._spec.initial_members
         hits_by_kind: dict[str, set[str]] = {}
         for fault in (
@@ -135,54 +117,103 @@ class Exposure:
             }
             if hit.issuperset(members) or (self._system.leader_role or LEADER) in map(fault.roles.get, hit):
                 hit.add(LEADER)
-            hits_by_kind.setdefault(kind_of_injection(fault), set()).update(hit.intersection(self.leaders))
-        return {kind: sorted(hit) for kind, hit in hits_by_kind.items() if hit}
+            hits_by_kind.setdefault(kind_of_injection(fault), set()).update(hit)
+        return {kind for kind, hit in hits_by_kind.items() if hit.issuperset(self.leaders)}
 
-    def circumstances(self, faults: Iterable[RecordedInjection | None]) -> FaultCircumstances:
+    def circumstances(self, faults: Iterable[RecordedInjection | None]) -> Counts:
         """Return what some of the run's faults have met."""
-        return FaultCircumstances.total(list(map(self._met_by, faults)), of_one_run=True)
+        return Counts.total(list(map(self._met_by, faults)), of_one_run=True)
 
-    def _met_by(self, fault: RecordedInjection | None) -> FaultCircumstances:
+    def _met_by(self, fault: RecordedInjection | None) -> Counts:
         number = None if fault is None else fault.number
         if number not in self._met_by_number:
             self._met_by_number[number] = self._measure(fault)
         return self._met_by_number[number]
 
-    def _measure(self, fault: RecordedInjection | None) -> FaultCircumstances:
-        end = self._end(fault)
+    def _measure(self, fault: RecordedInjection | None) -> Counts:
+        activity = self._activity
+        began, end = (0, self._first_fault) if fault is None else (fault.began, _end_of(fault))
         outage_end = None if fault is None else self._end_of_total_outage(fault)
         exposed_until = end if outage_end is None else outage_end
-        writes = self._writes.before(end)
-        remaining = self._writes.before(exposed_until) - self._dequeues.before(end if fault is None else fault.began)
-        met = FaultCircumstances(
-            writes=writes,
-            lasting_writes=max(0, min(self._lasting_writes.before(exposed_until), remaining)),
-            lasting_deletes=self._lasting_deletes.before(exposed_until),
-            written_bytes=None if self._spec.cluster_kind.is_simulated else self._activity.written_bytes[writes],
-        )
+        remaining = self._writes.before(exposed_until) - self._dequeues.before(end if fault is None else began)
+        observed_until = end if fault is None else math.inf
+        by_name = {
+            counts.WRITES: self._writes.before(end),
+            counts.LASTING_WRITES: max(0, min(self._lasting_writes.before(exposed_until), remaining)),
+            counts.LASTING_DELETES: self._lasting_deletes.before(exposed_until),
+            counts.LATER_READS: _count_between(activity.reads, began, observed_until),
+        }
+        for kind in (kind for kind in activity.kinds if kind.is_write):
+            period = (began, observed_until) if kind.level or fault is None else (0, began)
+            times = (times for source, times in activity.times_by_source.items() if source.kind == kind)
+            by_name[kind.name] = sum(_count_between(some, *period) for some in times)
+        if counts.ENQUEUE in by_name:
+            by_name.setdefault(counts.DEQUEUE, 0)
+        if not self._spec.cluster_kind.is_simulated:
+            by_name[counts.WRITTEN_BYTES] = activity.written_bytes[by_name[counts.WRITES]]
         if fault is None:
-            return met
-        changes = [name for name, time in self._activity.first_by_function.items() if time < fault.began]
+            return Counts(by_name=by_name)
+        if self._system.consistency == EVENTUAL and activity.has_overwrites:
+            by_name[counts.LASTING_OVERWRITES] = self._lasting_overwrites.before(exposed_until)
+        long_ago = self._writes.before(fault.begun_at - RECENT_SECONDS * 1e9)
+        by_name[counts.RECENT_WRITES] = self._writes.before(exposed_until) - long_ago
+        by_name[counts.TOTAL_OUTAGES] = int(outage_end is not None or self._restarts_all(fault))
         reach = fault.power_reach if fault.power_reach and fault.power_reach.outcome == "reached" else None
-        earlier = (restart for restart in self._restarts if _end_of(restart) <= fault.began)
-        if any(target in fault.targets for restart in earlier for target in _restarted_by(restart)):
-            changes.append(EARLIER_RESTART)
-        is_partial = kind_of_injection(fault) == RESTART and not any(stops_all(fault, group) for group in self._groups)
-        return replace(
-            met,
-            faults=1,
+        return Counts(
+            by_name={counts.FAULTS: 1, **by_name, **self._count_replication(fault), **self._count_stops(fault)},
             fault_names=[fault.acted_as],
-            idle_seconds=round(max(0, fault.begun_at - self._writes.last_before(exposed_until)) / 1e9, 1),
-            failed_exits=_exits_of(fault).count(False),
-            spared_replica=is_partial and len(self._spec.initial_members) > 1,
-            missed_writes=self._lasting_writes.during(fault),
-            events=[*changes, *_effects_of(fault)],
             data_files=list(reach.files) if reach else [],
             renamed_files=list(reach.renamed) if reach else [],
         )
 
-    def _end(self, fault: RecordedInjection | None) -> float:
-        return self._first_fault if fault is None else _end_of(fault)
+    def _count_replication(self, fault: RecordedInjection) -> dict[str, int]:
+        """Count what a fault has demanded of the other replicas."""
+        members = set(self._spec.initial_members)
+        if len(members) == 1:
+            return {}
+        writes = self._writes.during(fault)
+        missed = len(self._lasting_writes.during(fault)) if _separates_servers(fault) else 0
+        by_name = {counts.WRITES_DURING: len(writes), counts.MISSED_WRITES: missed}
+        if self.leaders:
+            by_name[counts.LEADER_HITS] = int(kind_of_injection(fault) in self._kinds_that_hit_leader)
+        if (takeovers := self._takeovers_by_number[fault.number]) is not None:
+            by_name[counts.TAKEOVERS] = takeovers
+        elif _separates_servers(fault) and set() < set(fault.targets) < members:
+            by_name[counts.WRITES_ELSEWHERE] = sum(write.replica not in fault.targets for write in writes)
+        # If the cut-off replica has taken the writes itself, the others have missed them:
+        #     n1 (primary) is isolated;  n1 acknowledges a write;  healing;  n2 and n3 reject all reads
+        idle = members - {write.replica for write in writes}
+        if missed and (behind := idle.intersection(fault.targets) or idle):
+            by_name[counts.CAUGHT_UP_READS] = sum(
+                _count_between(times, _end_of(fault), math.inf)
+                for source, times in self._activity.times_by_source.items()
+                if source.replica in behind and (not source.kind.is_write or source.kind.name == counts.DEQUEUE)
+            )
+        return by_name
+
+    def _count_stops(self, fault: RecordedInjection) -> dict[str, int]:
+        """Count how the fault's targets have stopped, and in which states it has left their files."""
+        by_name = {}
+        if exits := _exits_of(fault):
+            by_name[counts.CLEAN_EXITS] = sum(exits)
+        if kind_of_injection(fault) == DISK:
+            traits = recorded_fault_traits(fault.acted_as)
+            by_name[counts.DISK_ERRORS] = int(not traits.intercepts_disk_calls or traits.category != DISK)
+            later = (restart for restart in self._restarts if _end_of(restart) > fault.began)
+            by_name[counts.RESTARTS_FROM_DISK] = int(_restarted_by_any(later).issuperset(fault.targets))
+        if not self._spec.cluster_kind.is_simulated:
+            earlier = (restart for restart in self._restarts if _end_of(restart) <= fault.began)
+            by_name[counts.EARLIER_RESTARTS] = len(_restarted_by_any(earlier).intersection(fault.targets))
+            states = [file.state for replica in fault.targets for file in fault.partial_files(replica).values()]
+            by_name |= {
+                counts.PARTIAL_FILES: len(states),
+                **Counter(map(counts.COUNT_BY_FILE_STATE.__getitem__, states)),
+            }
+        return by_name
+
+    def _restarts_all(self, fault: RecordedInjection) -> bool:
+        is_total = len(self._spec.initial_members) == 1 or any(stops_all(fault, group) for group in self._groups)
+        return is_total and kind_of_injection(fault) == RESTART
 
     def _end_of_total_outage(self, fault: RecordedInjection) -> float | None:
         """Return the last time during a fault at which all replicas, or all containers of another service, were down."""
@@ -201,58 +232,26 @@ class Exposure:
         services = self._system.services(self._spec.replicas)
         return [self._spec.initial_members, *filter(None, services.instances.values())]
 
-    def _is_followed_by_own_restart(self, fault: RecordedInjection) -> bool:
-        later = (restart for restart in self._restarts if _end_of(restart) > fault.began)
-        return {target for restart in later for target in _restarted_by(restart)}.issuperset(fault.targets)
-
-    @cached_property
-    def _kinds_that_stop_writes(self) -> set[str]:
-        """The kinds of fault under which the system has shown that it takes no writes without all its replicas.
-
-        That takes a long outage of a single follower, or of each replica in turn, because a system may also only lack failover.
-        """
-        members = self._spec.initial_members
-        if len(members) == 1:
-            return set(map(kind_of_injection, self._verified))
-        blocking_by_kind: dict[str, set[str]] = {}
-        leader_role = self._system.leader_role
-        for fault in filter(self._is_long_single_outage, self._verified):
-            (target,) = fault.targets
-            is_follower = leader_role is not None and fault.roles.get(target, leader_role) != leader_role
-            blocking_by_kind.setdefault(kind_of_injection(fault), set()).update(members if is_follower else [target])
-        return {kind for kind, blocking in blocking_by_kind.items() if blocking.issuperset(members)}
-
-    def _is_long_single_outage(self, fault: RecordedInjection) -> bool:
-        if not _separates_servers(fault):
-            return False
-        is_long = fault.healing_at is not None and fault.healing_at - fault.began >= LONG_OUTAGE_SECONDS * 1e9
-        is_alone = not any(_overlap(other, fault) for other in self._possible if other is not fault)
-        return is_long and is_alone and len(fault.targets) == 1 and not self._writes.during(fault)
-
-    @cached_property
-    def _unmet_power_rules(self) -> dict[HeldRule, str]:
-        """The rules about the power losses of the whole run, because a replica that only forwards has no data."""
-        if not self._spec.cluster_kind.has_local_processes:  # the replicas have simulated disks instead of files
+    def _unmet_power_rules(self, fault: RecordedInjection) -> dict[HeldRule, str]:
+        """Another power loss of the run may have reached the data instead, because a replica that only forwards has none."""
+        if not (fault.is_power_loss and self._spec.cluster_kind.has_local_processes):  # simulated disks have no files
             return {}
-        outcomes = {fault.power_reach.outcome for fault in self._verified if fault.power_reach}
-        if "untracked" in outcomes:
-            return {rules.TRACKED_FILES: list_first(untracked_files(self._verified), _MAX_LISTED)}
+        outcomes = {other.power_reach.outcome for other in self._verified if other.power_reach}
+        has_reached = fault.power_reach is not None and fault.power_reach.outcome == "reached"
+        concerned = [other for other in self._verified if not has_reached or _overlap(other, fault)]
+        if any(other.power_reach and other.power_reach.outcome == "untracked" for other in concerned):
+            return {rules.TRACKED_FILES: list_first(untracked_files(concerned), _MAX_LISTED)}
         return {} if "reached" in outcomes else {rules.REACHED_DATA: ""}
+
+
+def _count_between(times: Sequence[int], first: float, end: float) -> int:
+    return bisect_left(times, end) - bisect_left(times, first)
 
 
 def _exits_of(fault: RecordedInjection) -> list[bool]:
     """Return for each replica that has exited after a signal whether it did so without an error."""
     stops = (row for row in fault.measurements if row.get("was_killed") is False)
     return [row.get("exit_code") is None or row["exit_code"] in clean_exit_codes(row["signal"]) for row in stops]
-
-
-def _effects_of(fault: RecordedInjection) -> Iterator[str]:
-    """Yield how the fault's targets have ended, and in which states it has left their files."""
-    if any(_exits_of(fault)):
-        yield CLEAN_EXIT
-    for replica in fault.targets:
-        for file in fault.partial_files(replica).values():
-            yield from (PARTIAL_FILE, EVENT_BY_FILE_STATE[file.state])
 
 
 def _end_of(fault: RecordedInjection) -> float:
@@ -277,6 +276,10 @@ def _lacks_majority(replica: str, members: Sequence[str], cut_links: Sequence[st
 def _restarted_by(fault: RecordedInjection) -> list[str]:
     is_down = recorded_fault_traits(fault.fault).target_state == "down"
     return fault.targets if is_down or kind_of_injection(fault) in (RESTART, MEMBERSHIP) else fault.exited
+
+
+def _restarted_by_any(faults: Iterable[RecordedInjection]) -> set[str]:
+    return {target for fault in faults for target in _restarted_by(fault)}
 
 
 def _may_repair(restart: RecordedInjection, fault: RecordedInjection) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from typing import Literal, NamedTuple
@@ -60,9 +60,11 @@ from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis import held_rules as rules
 from rashomon.harness.diagnosis.activity import ActivityReader
 from rashomon.harness.diagnosis.cell_evidence import describe_evidence
+from rashomon.harness.diagnosis.count_table import count_run
 from rashomon.harness.diagnosis.damage import find_damage, violated_guarantees
 from rashomon.harness.diagnosis.exposure import Exposure
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, faults_behind, kind_of_injection, kinds_of_injections
+from rashomon.harness.diagnosis.fault_timeline import read_roles
 from rashomon.harness.diagnosis.held_rules import RULES, HeldRule
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.faults import RecordedInjection
@@ -118,7 +120,12 @@ class GuaranteeEvidence:
     """The facts of a history that decide what its run has tested."""
 
     def __init__(
-        self, spec: RunSpec, history: Sequence[Event], injections: Sequence[RecordedInjection], missed_stale_reads: bool
+        self,
+        spec: RunSpec,
+        history: Sequence[Event],
+        injections: Sequence[RecordedInjection],
+        missed_stale_reads: bool,
+        statuses: Iterable[Event] = (),
     ) -> None:
         """`missed_stale_reads` is the result of `has_missed_chance`."""
         self._spec = spec
@@ -129,7 +136,8 @@ class GuaranteeEvidence:
         self._system = make_system(spec.system.name, spec.system.options, spec.machine)
         self._promises_current_reads = looks_for_stale_reads(spec)
         self._activity = ActivityReader(self._workload, may_be_stale=not self._promises_current_reads).read(history)
-        self._exposure = Exposure(spec, self._system, self._activity, injections, missed_stale_reads)
+        self.counts = count_run(self._activity, injections, read_roles(statuses, 0, injections), spec.initial_members)
+        self._exposure = Exposure(spec, self._system, self._activity, injections, self.counts, missed_stale_reads)
         self._conditions = recorded_conditions(self._activity.harness_events)
         self._has_stopped_waiting = any(event.get("f") == STOPPED_WAITING for event in self._activity.harness_events)
 
@@ -143,7 +151,6 @@ class GuaranteeEvidence:
             ),
             doubts=[rule.name for rule in doubts],
             leaders=self._exposure.leaders,
-            hits=self._exposure.hits(),
         )
         for kind, attempts in self._faults_by_kind.items():
             if effective := [fault for fault, _ in attempts if fault and fault.had_effect]:
@@ -308,7 +315,7 @@ class GuaranteeEvidence:
 
     def _faults_at_silence(self, replica: str) -> list[RecordedInjection]:
         """Return the first fault after which a replica served nothing, preferably one that hit it."""
-        last_ns = self._activity.last_success_by_replica.get(replica, 0)
+        last_ns = self._activity.last_success(replica)
         possible = faults_behind(self._injections, 0, math.inf)
         later = [fault for fault in possible if (fault.ended or math.inf) >= last_ns] or possible[-1:]
         return ([fault for fault in later if replica in fault.replicas] or later)[:1]

@@ -1,7 +1,7 @@
 """The rules that a run must meet before a cell of the consistency report is `held`. The manual shows the same table.
 
 `guarantees.py` decides which rules a run meets, and stores the name of the first unmet rule for each cell.
-A rule withholds a cell. A circumstance that only weakens its evidence belongs in `cell_evidence.py`.
+A rule withholds a cell. A count whose zero only limits the meaning of `held` belongs in `cell_evidence.ZEROS` instead.
 """
 
 from __future__ import annotations
@@ -10,19 +10,17 @@ from dataclasses import dataclass
 from typing import Literal
 
 from rashomon.harness.checkers.guarantees import DELETES_KEPT, READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
-from rashomon.harness.diagnosis.fault_kinds import CRASH, DISK, NETWORK, PAUSE, POWER_LOSS, RESTART
+from rashomon.harness.diagnosis.fault_kinds import CRASH, NETWORK, PAUSE, POWER_LOSS
+from rashomon.harness.history import counts
 from rashomon.harness.run_result import RunGuarantees
 
-LONG_OUTAGE_SECONDS = 4
-"""How long a system must refuse writes without one replica, before it is assumed to need all of them."""
 _KEPT = (WRITES_KEPT, DELETES_KEPT)
-_HIT_A_FOLLOWER = f"Let a search run longer, or hit a single follower for more than {LONG_OUTAGE_SECONDS} s"
 
 
 @dataclass(frozen=True, kw_only=True)
 class HeldRule:
     name: str
-    """The name under which runs store the rule. It must never change."""
+    """The name under which runs store the rule. It must never change. If a count has that name, it must not be zero."""
     requirement: str
     """What a run must show, for the manual."""
     problem: str
@@ -64,40 +62,31 @@ COMPARED_REPLICAS = HeldRule(
     advice="Test a configuration whose replicas converge",
 )
 EARLIER_WRITE = HeldRule(
-    name="earlier write",
+    name=counts.WRITES,
     requirement="A write was acknowledged before the fault ended.",
     problem="No write was acknowledged early enough",
     advice="Let the faults begin later",
 )
 LASTING_WRITE = HeldRule(
-    name="lasting write",
+    name=counts.LASTING_WRITES,
     guarantees=(WRITES_KEPT,),
     requirement="A lasting write was acknowledged before the fault ended.",
     problem="The final reads could not have shown the loss of an earlier write",
     advice="Let the faults begin later. If the workload overwrites its keys, set its option `single_write`",
 )
 LASTING_DELETE = HeldRule(
-    name="lasting delete",
+    name=counts.LASTING_DELETES,
     guarantees=(DELETES_KEPT,),
     requirement="A key was deleted before the fault ended, stayed deleted, and was read after healing.",
     problem="No key was deleted early enough",
     advice="The client needs a `delete`, and a campaign needs the option `delete` of `register`",
 )
 LATER_READ = HeldRule(
-    name="later read",
+    name=counts.LATER_READS,
     guarantees=(READS_CURRENT,),
     requirement="A read succeeded after the fault began.",
     problem="No read succeeded at a time when it could have been stale",
     advice="Raise `duration_seconds`, or the weight of reads",
-)
-WRITE_DURING_FAULT = HeldRule(
-    name="write during fault",
-    guarantees=(READS_CURRENT,),
-    kinds=(NETWORK, PAUSE),
-    scope="schedule",
-    requirement="A write succeeded during the fault, unless the system needs all replicas.",
-    problem="No replica could have become stale, because no write succeeded during such a fault",
-    advice=_HIT_A_FOLLOWER,
 )
 CUT_OFF_READ = HeldRule(
     name="cut-off read",
@@ -108,7 +97,7 @@ CUT_OFF_READ = HeldRule(
     advice="Let the faults last longer, and set `clients.dedicated_readers`",
 )
 ALL_DOWN = HeldRule(
-    name="all replicas down",
+    name=counts.TOTAL_OUTAGES,
     guarantees=_KEPT,
     kinds=(CRASH, POWER_LOSS),
     scope="schedule",
@@ -116,39 +105,11 @@ ALL_DOWN = HeldRule(
     problem="Some replica always stayed up, and could have restored the data",
     advice="Let a search run longer, or add a `kill` with `target: all`",
 )
-LASTING_OVERWRITE = HeldRule(
-    name="lasting overwrite",
-    guarantees=(WRITES_KEPT,),
-    kinds=(CRASH, POWER_LOSS),
-    scope="schedule",
-    requirement="With `consistency: eventual`, a lasting write had replaced another value, and had been read.",
-    problem="Later writes or a conflict could have hidden a return to an older value",
-    advice="Let the faults begin later, or set the option `single_overwrite` of `register`",
-)
-RESTART_FROM_DISK = HeldRule(
-    name="restart from disk",
-    guarantees=_KEPT,
-    kinds=(DISK,),
-    scope="schedule",
-    requirement="The affected replicas were restarted afterwards.",
-    problem="The replicas never had to recover from their files",
-    advice="Add a `kill` after the disk fault",
-)
-MISSED_WRITES = HeldRule(
-    name="missed writes",
-    guarantees=(REPLICAS_RECOVER,),
-    kinds=(NETWORK, PAUSE, CRASH, POWER_LOSS),
-    scope="schedule",
-    requirement="A replica was cut off, paused or down while the others took a lasting write, unless the system needs "
-    "all replicas.",
-    problem="No replica had to catch up, because none was cut off, paused or down while the others took writes",
-    advice=_HIT_A_FOLLOWER,
-)
 TRACKED_FILES = HeldRule(
     name="tracked files",
     kinds=(POWER_LOSS,),
     state="unknown",
-    requirement="No data was in a file whose syncs cannot be tracked.",
+    requirement="The power loss found no data in a file whose syncs cannot be tracked.",
     problem="The power loss could not roll back the files with the data",
     advice="The run's notes say why. Keep the data in the replica's directory, without direct I/O or memory mappings",
 )
@@ -240,16 +201,6 @@ ALL_DELIVERED = HeldRule(
     problem="Elements are missing that dequeues with an unknown outcome may have taken",
     advice="Let a search run longer, or set the option `dequeue: 0` of `queue`, so that only the drain dequeues",
 )
-LEADER_HIT = HeldRule(
-    name="leader hit",
-    kinds=(NETWORK, PAUSE, CRASH, RESTART),
-    scope="schedule",
-    requirement="On real replicas of an external system, some conclusive run cut the leader off from a majority, paused "
-    "it, or stopped it. If the leader is unknown, one run did that to each replica that takes writes.",
-    problem="The leader may have been spared",
-    advice="Let a search run longer, or aim a `partition` with `shape: isolate`, a `pause`, a `kill` or a `restart` at "
-    "such a replica",
-)
 
 RULES = (
     EFFECTIVE_FAULT,
@@ -258,12 +209,8 @@ RULES = (
     LASTING_WRITE,
     LASTING_DELETE,
     LATER_READ,
-    WRITE_DURING_FAULT,
     CUT_OFF_READ,
     ALL_DOWN,
-    LASTING_OVERWRITE,
-    RESTART_FROM_DISK,
-    MISSED_WRITES,
     NO_LATER_RESTART,
     HEALED,
     REACHED_DATA,
@@ -276,34 +223,9 @@ RULES = (
     NOT_HIDDEN,
     NO_DOUBTFUL_RETURN,
     ALL_DELIVERED,
-    LEADER_HIT,
 )
 """All rules in the order of their evaluation. Of several runs, a cell describes the one that has come furthest."""
 RULE_BY_NAME = {rule.name: rule for rule in RULES}
-
-
-class LeaderHits:
-    """Evaluates `LEADER_HIT` for a system. One run must hit all possible leaders, because each cluster elects its own."""
-
-    def __init__(self) -> None:
-        self._alternatives: set[frozenset[str]] = set()
-        self._hits_by_cell: dict[tuple[str, str], list[set[str]]] = {}
-
-    def add(self, run: RunGuarantees) -> None:
-        if run.leaders:
-            self._alternatives.add(frozenset(run.leaders))
-        for guarantee in run.names:
-            for kind in run.passed_kinds(guarantee):
-                is_unrecorded = kind == RESTART and not run.met  # version 0.5 did not record what a restart has hit
-                hits = run.leaders if is_unrecorded else run.hits.get(kind, ())
-                self._hits_by_cell.setdefault((guarantee, kind), []).append(set(hits))
-
-    def missing(self, guarantee: str, kind: str) -> list[str]:
-        """Return the targets that a cell still needs."""
-        alternatives = self._alternatives if LEADER_HIT.applies_to(guarantee, kind) else ()
-        if any(leaders <= hits for leaders in alternatives for hits in self._hits_by_cell.get((guarantee, kind), ())):
-            return []
-        return min(sorted(map(sorted, alternatives)), key=len, default=[])
 
 
 def explain_shortfall(guarantees: RunGuarantees, guarantee: str, kind: str) -> str:

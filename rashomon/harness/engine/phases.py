@@ -45,7 +45,7 @@ from rashomon.harness.engine.required_operations import RequiredOperations
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.engine.script_steps import ScriptSteps
 from rashomon.harness.errors import NOTICES, BadInput, RunFailed
-from rashomon.harness.history.circumstances import DEQUEUE, ENQUEUE
+from rashomon.harness.history.counts import DEQUEUE, ENQUEUE
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.client_process import OperationKind, Task

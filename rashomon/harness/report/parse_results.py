@@ -8,6 +8,7 @@ characters in strings are left for the display code to escape.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import MISSING, fields, is_dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -18,6 +19,7 @@ from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
 from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.diagnosis.facts import with_facts
+from rashomon.harness.history.earlier_formats import translate_counts
 from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_number, value_text
 from rashomon.harness.run_result import CASE_FIELDS, RunResult
 from rashomon.harness.spec.run import Named
@@ -53,6 +55,9 @@ def parse_results(directory: Path, stored: Mapping[str, Any], spec: Mapping[str,
         values["replicas"] = len(values["replicas"])
     if not isinstance(stored.get("as_expected"), bool):
         values["as_expected"] = stored.get("verdict") == values.get("expect", "valid")
+    if stored.get("format", 1) == 1:
+        with suppress(AttributeError, LookupError, TypeError, RecursionError):  # damaged counts stay empty
+            values["guarantees"] = translate_counts(values.get("guarantees"))
     return _complete(RunResult(directory, **_parse_fields(RunResult, values)), bool(stored))
 
 

@@ -144,7 +144,11 @@ class RunRecord:
         if self.missed_stale_reads:
             self.caveats.append(describe_missed_chance(spec))
         if has_guarantees(spec):
-            self.guarantee_evidence = GuaranteeEvidence(spec, history, self.injections, self.missed_stale_reads)
+            file = self.directory / "statuses.jsonl"
+            statuses = SavedHistory(file) if file.exists() else ()
+            self.guarantee_evidence = GuaranteeEvidence(
+                spec, history, self.injections, self.missed_stale_reads, statuses
+            )
         if self.injections and Availability.name not in checker_names(self.spec):
             self.availability = run_checker(Availability(), history, check_options(self.spec)).statistics
         with suppress(OSError):
@@ -218,6 +222,7 @@ class RunRecord:
             client_bug=self.client_bug,
             unmet=unmet,
             guarantees=self._guarantees(circumstances),
+            counts=self.guarantee_evidence.counts if self.guarantee_evidence else None,
         )
 
     def _guarantees(self, circumstances: Circumstances) -> RunGuarantees | None:

@@ -24,7 +24,8 @@ def test_a_valid_run_earns_held_for_what_it_could_have_seen():
     run.read("a", 1)
     run.finish({"a": 1})
     assert run.row(WRITES) == run.row(READS) == {"no fault": "held", "power loss": "held"}
-    assert run.row(RECOVERY) == {"no fault": "unknown", "power loss": "not tested"}
+    assert run.row(RECOVERY) == {"no fault": "unknown", "power loss": "held"}
+    assert "no write to catch up on" in run.cells(RECOVERY)["power loss"].thin
     assert set(run.row(DELETES).values()) == {"not tested"}
     assert set(run.row(WRITES, is_sound=False).values()) == {"unknown"}
 

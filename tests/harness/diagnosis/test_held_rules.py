@@ -1,4 +1,4 @@
-"""Each rule for `held`, with a run that meets it and one that does not."""
+"""Each rule for `held`, and each zero about the schedule of the faults, with a run that meets it and one that does not."""
 
 from __future__ import annotations
 
@@ -22,6 +22,13 @@ from rashomon.harness.checkers.run.liveness import SILENT, observation
 from rashomon.harness.diagnosis import guarantees as guarantees_module
 from rashomon.harness.diagnosis.consistency import tables_of_runs
 from rashomon.harness.diagnosis.held_rules import RULES, explain_shortfall
+from rashomon.harness.history.counts import (
+    LASTING_OVERWRITES,
+    LEADER_HITS,
+    MISSED_WRITES,
+    RESTARTS_FROM_DISK,
+    WRITES_DURING,
+)
 from rashomon.harness.history.faults import EXITED
 from tests.support.staged_runs import ALL, DELETES, READS, RECOVERY, WRITES, Run, with_data
 
@@ -70,13 +77,19 @@ def test_a_restart_of_all_tests_the_data_and_that_of_one_replica_tests_the_recov
     everyone.send("write", "b", 2)
     everyone.send("delete", "b")
     finished(outage(everyone, writes=False, power=power))
-    assert [everyone.unmet(name, kind) for name in (WRITES, DELETES, RECOVERY)] == ["", "", "missed writes"]
+    assert [everyone.lacks(name, kind, MISSED_WRITES) for name in (WRITES, DELETES, RECOVERY)] == [
+        "",
+        "",
+        "missed writes",
+    ]
 
     one = with_data()
     one.send("write", "b", 2)
     one.send("delete", "b")
     finished(outage(one, power=power, **FOLLOWER))
-    assert [one.unmet(name, kind) for name in (WRITES, DELETES, RECOVERY)] == ["all replicas down"] * 2 + [""]
+    assert [one.lacks(name, kind, MISSED_WRITES) for name in (WRITES, DELETES, RECOVERY)] == [
+        "all replicas down"
+    ] * 2 + [""]
 
 
 def cut_off(replica, role, leaders, peers=ALL, **spec):
@@ -91,24 +104,22 @@ def network_cell(*runs):
     return next(cell for row in table.rows for cell in row.cells if (row.guarantee, cell.faults) == (WRITES, "network"))
 
 
-def test_no_cell_holds_before_a_conclusive_run_has_cut_off_the_leader():
+def test_every_cell_is_thin_until_a_conclusive_run_has_cut_off_the_leader():
     follower = cut_off("n2", "follower", ["n1"]).guarantees()
     leader = cut_off("n1", "leader", ["n1"])
     partly = cut_off("n1", "leader", ["n1"], peers=["n2"]).guarantees()
     cell = network_cell(follower, partly, leader.guarantees(is_sound=False))
-    assert (cell.state, cell.reason.partition(". ")[0]) == (
-        "not tested",
-        "The leader may have been spared (no conclusive run has hit the leader)",
-    )
-    assert network_cell(follower, leader.guarantees()).state == "held"
+    assert cell.thin.endswith("the leader may have been spared")
+    assert "spared" not in network_cell(follower, leader.guarantees()).rests_on
 
 
 def test_an_unknown_leader_takes_a_fault_of_each_replica_that_takes_writes(tmp_path):
     first, second = (
         cut_off(replica, None, ["n1", "n3"], **described(tmp_path)).guarantees() for replica in ("n1", "n3")
     )
-    assert "no conclusive run has hit each of n1 and n3)" in network_cell(first, second).reason  # two elections
-    assert network_cell(replace(first, hits={"network": ["n1", "n3"]})).state == "held"
+    assert "the leader may have been spared" in network_cell(first, second).thin  # two elections
+    run = outage(outage(with_data(**described(tmp_path)), "pause", targets=["n1"]), "pause", targets=["n3"])
+    assert finished(run, observation(POSSIBLE_LEADERS, "", ["n1", "n3"])).lacks(WRITES, "pause", LEADER_HITS) == ""
 
 
 def test_overlapping_kills_can_stop_all_replicas():
@@ -155,29 +166,29 @@ def test_replicas_that_were_down_one_after_the_other_could_restore_each_other():
 
 @pytest.mark.parametrize(("fault", "kind"), [("partition", "network"), ("pause", "pause"), ("kill", "crash")])
 @pytest.mark.parametrize(
-    ("injection", "steps", "unmet"),
+    ("injection", "steps"),
     [
-        (FOLLOWER, 2, ""),  # the system needs all replicas
-        (FOLLOWER, 1, "missed writes"),  # it may not have noticed the failure yet
-        (LEADER, 2, "missed writes"),  # it may only lack failover
-        ({"targets": ["n2"]}, 2, "missed writes"),
-        ({"targets": ["n2", "n3"], "roles": {"n2": "follower", "n3": "follower"}}, 2, "missed writes"),
+        (FOLLOWER, 2),
+        (FOLLOWER, 1),
+        (LEADER, 2),
+        ({"targets": ["n2"]}, 2),
+        ({"targets": ["n2", "n3"], "roles": {"n2": "follower", "n3": "follower"}}, 2),
     ],
 )
-def test_without_writes_a_recovery_counts_only_if_the_system_needs_all_replicas(fault, kind, injection, steps, unmet):
+def test_without_writes_during_an_outage_the_recovery_and_the_reads_are_thin(fault, kind, injection, steps):
     run = finished(outage(with_data(), fault, writes=False, steps=steps, **injection))
-    assert run.unmet(RECOVERY, kind) == unmet
-    assert run.unmet(READS, kind) == ("write during fault" if unmet and fault != "kill" else "")
+    assert run.lacks(RECOVERY, kind, MISSED_WRITES) == "missed writes"
+    assert run.lacks(READS, kind, WRITES_DURING) == ("" if fault == "kill" else "write during fault")
 
 
-@pytest.mark.parametrize(("targets", "unmet"), [(ALL, ""), (ALL[1:], "missed writes")])
-def test_a_system_without_roles_needs_all_replicas_if_each_outage_stops_it(targets, unmet):
+@pytest.mark.parametrize("targets", [ALL, ALL[1:]])
+def test_a_system_that_each_outage_stops_has_never_had_to_catch_up(targets):
     run = with_data()
     for target in targets:
         outage(run, "pause", writes=False, steps=2, targets=[target])
     outage(run, "partition", writes=False, **FOLLOWER)
-    assert finished(run).unmet(RECOVERY, "pause") == unmet
-    assert run.unmet(RECOVERY, "network") == "missed writes"
+    assert finished(run).lacks(RECOVERY, "pause", MISSED_WRITES) == "missed writes"
+    assert run.lacks(RECOVERY, "network", MISSED_WRITES) == "missed writes"
 
 
 def test_another_fault_may_be_what_stops_the_writes():
@@ -187,7 +198,7 @@ def test_another_fault_may_be_what_stops_the_writes():
     run.wait(2)
     run.heal()
     run.heal()
-    assert finished(run).unmet(RECOVERY, "pause") == "missed writes"
+    assert finished(run).lacks(RECOVERY, "pause", MISSED_WRITES) == "missed writes"
 
 
 @pytest.mark.parametrize("writes", [True, False])
@@ -201,12 +212,12 @@ def test_another_fault_may_be_what_stops_the_writes():
 )
 def test_only_a_cut_between_servers_leaves_writes_to_catch_up_on(fault, links, unmet, writes):
     run = outage(with_data(), fault, writes, steps=2, links=links, **FOLLOWER)
-    assert finished(run).unmet(RECOVERY, "network") == unmet
+    assert finished(run).lacks(RECOVERY, "network", MISSED_WRITES) == (unmet if writes else "missed writes")
 
 
 def test_a_single_replica_has_nothing_to_catch_up_on():
     run = finished(outage(with_data(replicas=1), writes=False, targets=["n1"]))
-    assert run.unmet(RECOVERY, "crash") == run.unmet(WRITES, "crash") == ""
+    assert run.lacks(RECOVERY, "crash", MISSED_WRITES) == run.unmet(WRITES, "crash") == ""
 
 
 def test_a_missed_write_that_is_overwritten_tests_no_recovery():
@@ -216,7 +227,7 @@ def test_a_missed_write_that_is_overwritten_tests_no_recovery():
     run.wait(2)
     run.heal()
     run.send("write", "a", 3)
-    assert finished(run).unmet(RECOVERY, "crash") == "missed writes"
+    assert finished(run).lacks(RECOVERY, "crash", MISSED_WRITES) == "missed writes"
 
 
 def test_a_write_that_overlaps_the_start_or_the_end_of_an_outage_was_not_missed():
@@ -227,7 +238,7 @@ def test_a_write_that_overlaps_the_start_or_the_end_of_an_outage_was_not_missed(
     late = run.invoke("write", "c", 3)
     run.heal()
     late()
-    assert finished(run).unmet(RECOVERY, "crash") == "missed writes"
+    assert finished(run).lacks(RECOVERY, "crash", MISSED_WRITES) == "missed writes"
 
 
 # ---- what may have repaired the damage
@@ -251,7 +262,7 @@ def test_other_later_faults_take_no_credit(other):
 
 def test_only_the_last_of_two_kills_can_earn_the_recovery():
     run = outage(with_data(), **FOLLOWER)
-    assert finished(outage(run, writes=False)).unmet(RECOVERY, "crash") == "no later restart"
+    assert finished(outage(run, writes=False)).lacks(RECOVERY, "crash", MISSED_WRITES) == "missed writes"
     run = outage(with_data(), writes=False)
     assert finished(outage(run, **FOLLOWER)).unmet(RECOVERY, "crash") == ""
 
@@ -260,7 +271,7 @@ def test_only_the_last_of_two_kills_can_earn_the_recovery():
     ("fault", "kind", "together", "unmet"),
     [
         ("kill", "crash", True, ""),
-        ("kill", "crash", False, "no later restart"),
+        ("kill", "crash", False, "missed writes"),
         ("pause", "pause", True, "no later restart"),
     ],
 )
@@ -274,7 +285,7 @@ def test_kills_that_are_healed_together_are_one_outage(fault, kind, together, un
     else:
         run.heal()
         run.heal()
-    assert finished(run).unmet(RECOVERY, kind) == unmet
+    assert finished(run).lacks(RECOVERY, kind, MISSED_WRITES) == unmet
 
 
 def test_a_fault_that_was_not_healed_tests_no_recovery():
@@ -299,7 +310,7 @@ def test_data_on_a_failing_disk_is_tested_by_a_restart(faults, unmet):
     run = with_data()
     for fault, target in faults:
         outage(run, fault, targets=[target])
-    assert finished(run).unmet(WRITES, "disk") == unmet
+    assert finished(run).lacks(WRITES, "disk", RESTARTS_FROM_DISK) == unmet
 
 
 def test_a_replica_that_exits_at_a_disk_error_has_restarted():
@@ -307,7 +318,7 @@ def test_a_replica_that_exits_at_a_disk_error_has_restarted():
     run.inject("disk-full", **FOLLOWER)
     run.add({**observation("note", "n2 exited"), EXITED: "n2"})
     run.heal()
-    assert finished(run).unmet(WRITES, "disk") == ""
+    assert finished(run).lacks(WRITES, "disk", RESTARTS_FROM_DISK) == ""
     assert run.unmet(RECOVERY, "network") == "no later restart"
 
 
@@ -321,7 +332,9 @@ def test_a_replica_that_exits_at_a_disk_error_has_restarted():
         (["untracked"], "tracked files"),
         (["no data"], "reached data"),
         (["reached", "no data"], ""),
-        (["untracked", "reached"], "tracked files"),
+        (["untracked", "reached"], ""),
+        (["reached", "untracked"], ""),
+        (["no data", "untracked"], "tracked files"),
     ],
 )
 def test_a_power_loss_must_reach_the_data(outcomes, unmet):
@@ -334,6 +347,14 @@ def test_a_power_loss_must_reach_the_data(outcomes, unmet):
     assert run.unmet(WRITES, "pause") == ""
 
 
+def test_untracked_files_void_a_power_loss_at_the_same_time():
+    run = with_data()
+    run.inject("kill", ["n1"], power="untracked")
+    run.inject("kill", ["n2", "n3"], power="reached")
+    run.heal(count=2)
+    assert finished(run).unmet(WRITES, "power loss") == "tracked files"
+
+
 @pytest.mark.parametrize(("cluster", "unmet"), [("local", "reached data"), ("simulated", "")])
 def test_a_power_loss_without_a_record_counts_only_on_simulated_disks(cluster, unmet):
     run = outage(with_data(cluster=cluster), writes=False, description="power fails")
@@ -344,7 +365,7 @@ def test_a_power_loss_without_a_record_counts_only_on_simulated_disks(cluster, u
 
 
 def test_untracked_files_are_named():
-    run = outage(with_data(), writes=False, power="reached", targets=["n1"])
+    run = outage(with_data(), writes=False, power="no data", targets=["n1"])
     finished(outage(run, writes=False, power="untracked", targets=["n2", "n3"]))
     assert explain_shortfall(run.guarantees(), READS, "power loss") == snapshot(
         "The power loss could not roll back the files with the data (n2/data, n3/data). The run's notes say why. Keep the data in the replica's directory, without direct I/O or memory mappings."
@@ -378,7 +399,7 @@ def test_reads_count_only_after_a_write_and_after_the_fault_began():
     run.heal()
     run.finish({"a": 1})
     assert run.unmet(READS, "no fault") == run.unmet(READS, "crash") == "later read"
-    assert run.unmet(READS, "pause") == "write during fault"
+    assert run.lacks(READS, "pause", WRITES_DURING) == "write during fault"
 
 
 @pytest.mark.parametrize(
@@ -434,7 +455,7 @@ def test_with_eventual_consistency_the_loss_of_an_overwrite_must_be_provable(tmp
         else:
             run.send(f, "b", value, replica=replica)
     finished(outage(run, writes=False))
-    assert run.unmet(WRITES, "crash") == unmet
+    assert run.lacks(WRITES, "crash", LASTING_OVERWRITES) == unmet
 
 
 def test_a_return_to_an_older_value_that_is_no_finding_still_earns_nothing(tmp_path):
@@ -446,7 +467,7 @@ def test_a_return_to_an_older_value_that_is_no_finding_still_earns_nothing(tmp_p
 
 
 def test_other_systems_with_stale_reads_need_no_overwrite():
-    assert finished(outage(with_data("staleness"), writes=False)).unmet(WRITES, "crash") == ""
+    assert finished(outage(with_data("staleness"), writes=False)).lacks(WRITES, "crash", LASTING_OVERWRITES) == ""
 
 
 # ---- doubts about the client and the run
@@ -514,7 +535,7 @@ def test_a_silent_replica_casts_doubt_on_the_other_faults():
     run.read("a", 1, "n2")
     outage(run, "partition", **FOLLOWER)
     run.finish({}, observation(SILENT, "", ["n2"]))
-    assert run.row(RECOVERY) == {"no fault": "unknown", "network": "n2 never served again", "pause": "not tested"}
+    assert run.row(RECOVERY) == {"no fault": "unknown", "network": "n2 never served again", "pause": "unknown"}
     assert explain_shortfall(run.guarantees(), RECOVERY, "no fault") == snapshot(
         "A finding of the same run could have hidden a violation (n2 never served again). Fix the findings first."
     )
@@ -551,21 +572,22 @@ def test_held_says_what_it_rests_on():
         {
             "writes are kept, no fault": "1 write read back",
             "writes are kept, network": "1 network fault (partition), 2 writes read back",
-            "writes are kept, pause": "1 pause, 2 writes read back",
-            "writes are kept, power loss": "1 power loss, 1 write read back, up to 2 bytes written, data in n1/data and 2 more, no write in the 4.5 s before",
+            "writes are kept, pause": "1 pause, 2 writes read back, no other replica acknowledged a write meanwhile",
+            "writes are kept, power loss": "1 power loss, 1 write read back, up to 2 bytes written, data in n1/data and 2 more, no write in the 0.5 s before, no replica was restarted twice in one run, no file was left partly written",
             "deletes are kept, no fault": "1 deleted key read again",
             "deletes are kept, network": "1 network fault (partition), 1 deleted key read again",
-            "deletes are kept, pause": "1 pause, 1 deleted key read again",
-            "deletes are kept, power loss": "1 power loss, 1 deleted key read again, no write in the 4.5 s before",
+            "deletes are kept, pause": "1 pause, 1 deleted key read again, no other replica acknowledged a write meanwhile",
+            "deletes are kept, power loss": "1 power loss, 1 deleted key read again, no write in the 0.5 s before",
             "results are correct, no fault": "2 writes",
             "results are correct, network": "1 network fault (partition), 3 writes",
             "results are correct, pause": "1 pause, 3 writes",
             "results are correct, power loss": "1 power loss, 2 writes",
             "replicas recover, network": "1 network fault (partition), 1 write to catch up on",
-            "replicas recover, pause": "1 pause, no write to catch up on",
+            "replicas recover, pause": "1 pause, 3 writes, no write to catch up on",
+            "replicas recover, power loss": "1 power loss, 2 writes, no write to catch up on",
             "reads are current, no fault": "2 writes",
             "reads are current, network": "1 network fault (partition), 3 writes",
-            "reads are current, pause": "1 pause, 3 writes",
+            "reads are current, pause": "1 pause, 3 writes, no write succeeded during the fault",
             "reads are current, power loss": "1 power loss, 2 writes",
         }
     )

@@ -1,16 +1,21 @@
-"""The table of the rules for `held`: which cells each rule concerns, and what follows if it is not met."""
+"""The tables of the rules for `held` and of the zeros: which cells each concerns, and what follows if it is not met."""
 
 from __future__ import annotations
 
 import re
+from itertools import product
 
 import pytest
 
 from rashomon.harness.checkers.guarantees import GUARANTEES
+from rashomon.harness.diagnosis.cell_evidence import ZEROS
 from rashomon.harness.diagnosis.fault_kinds import FAULT_KINDS
 from rashomon.harness.diagnosis.held_rules import RULES
+from rashomon.harness.history.counts import Counts
+from rashomon.harness.history.sql_levels import SQL_LEVELS
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES
 
+ISOLATED = "transactions are isolated"
 EVERY_CELL = {"effective fault", "earlier write", "no client state", "declared model", "decided", "not hidden"}
 BY_GUARANTEE = {
     WRITES: {"compared replicas", "lasting write", "no doubtful return", "all delivered"},
@@ -18,15 +23,12 @@ BY_GUARANTEE = {
     RECOVERY: {"no later restart", "healed", "own replica", "plain reads"},
     READS: {"later read", "plain reads"},
 }
-BY_KIND = {"power loss": {"tracked files", "reached data"}} | {
-    kind: {"leader hit"} for kind in ("network", "pause", "crash", "restart")
-}
+BY_KIND = {"power loss": {"tracked files", "reached data"}}
 STOPS = ("crash", "power loss")
 BY_CELL = {
-    WRITES: {kind: {"all replicas down", "lasting overwrite"} for kind in STOPS} | {"disk": {"restart from disk"}},
-    DELETES: {kind: {"all replicas down"} for kind in STOPS} | {"disk": {"restart from disk"}},
-    RECOVERY: {kind: {"missed writes"} for kind in ("network", "pause", *STOPS)},
-    READS: {kind: {"write during fault", "cut-off read"} for kind in ("network", "pause")},
+    WRITES: {kind: {"all replicas down"} for kind in STOPS},
+    DELETES: {kind: {"all replicas down"} for kind in STOPS},
+    READS: {kind: {"cut-off read"} for kind in ("network", "pause")},
 }
 
 
@@ -52,10 +54,37 @@ def test_a_cell_is_unknown_if_it_was_tested_but_the_result_is_in_doubt():
 
 
 def test_the_repeat_of_a_finding_is_excused_only_from_the_rules_about_its_faults():
-    assert names(scope="schedule") == {
-        *("all replicas down", "lasting overwrite", "restart from disk"),
-        *("missed writes", "write during fault", "no later restart", "leader hit"),
+    assert names(scope="schedule") == {"all replicas down", "no later restart"}
+
+
+def test_the_cells_that_each_zero_limits():
+    data = {WRITES, DELETES, READS, "results are correct", ISOLATED}
+    outages, restarts, kept = {"network", "pause", *STOPS}, {"restart", *STOPS}, {WRITES, DELETES}
+    thin = {
+        "leader hit": (GUARANTEES, {"network", "pause", "crash", "restart"}),
+        "write during fault": ({READS}, {"network", "pause"}),
+        "missed writes": ({RECOVERY}, outages),
+        "read of a replica that had missed writes": ({RECOVERY}, outages),
+        "dequeue": ({WRITES}, restarts),
+        "lasting overwrite": ({WRITES}, STOPS),
+        "recent write": (kept, STOPS),
+        "clean exit": (kept, {"restart"}),
+        "all replicas down": (kept, {"restart"}),
+        "disk error": (kept, {"disk"}),
+        "restart from disk": (kept, {"disk"}),
+        **{f"writing transaction at {level}": ({ISOLATED}, FAULT_KINDS) for level in SQL_LEVELS},
     }
+    shown = {
+        "takeover": (data, outages),
+        "write at another replica": (kept, outages),
+        "replica that had restarted before": ({WRITES}, restarts),
+        "partly written file": ({WRITES}, {"power loss"}),
+    }
+    assert {zero.name: zero.is_thin for zero in ZEROS} == dict.fromkeys(thin, True) | dict.fromkeys(shown, False)
+    for zero in ZEROS:
+        met = Counts(by_name={zero.name: 0})
+        limited = {cell for cell in product(GUARANTEES, FAULT_KINDS) if zero.limits(*cell, met)}
+        assert limited == set(product(*(thin | shown)[zero.name])), zero.name
 
 
 def test_only_the_habits_of_the_client_affect_other_runs():

@@ -63,7 +63,7 @@ def test_every_saved_run_yields_the_same_campaign(entry):
     versions = [state.findings[0].best, state.findings[0].reduction.smaller, state.earlier_findings[0].finding.best]
     for choice in (state.moments[0].seen_in, *(version.choice for version in versions)):
         assert subject_of().campaign(choice) == {**entry, "systems": str(STORE)}
-    assert state.format == 2
+    assert state.format == 3
     assert read_state(state.model_dump_json().encode()) == state
 
 
@@ -130,5 +130,5 @@ def test_a_damaged_search_is_reported(tmp_path, damaged):
 
 
 def test_a_later_format_is_reported(tmp_path):
-    _, resumption = resume(tmp_path, format=3)
+    _, resumption = resume(tmp_path, format=4)
     assert "a format that this version cannot read" in resumption.notes[0]

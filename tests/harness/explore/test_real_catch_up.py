@@ -8,9 +8,9 @@ import pytest
 
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
 from rashomon.harness.diagnosis.fault_kinds import RESTART, planned_kinds
-from rashomon.harness.diagnosis.held_rules import MISSED_WRITES
 from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.history.counts import LEADER_HITS, MISSED_WRITES, WRITES, Counts
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from tests.harness.explore.test_real_search import OPENING, VALID, describe, faults_of, has_strace, play, search_of  # noqa: F401
 from tests.support.staged_runs import RECOVERY
@@ -22,17 +22,20 @@ def targets_of(case):
     return [choice.options.get("target") for _, choice in faults_of(case)]
 
 
+def held_under(kind, by_name, leaders=()):
+    met = Counts(by_name={WRITES: 50, **by_name})
+    test = GuaranteeTest(guarantee=RECOVERY, faults=kind, outcome="held", detail="runs", met=met)
+    return replace(VALID, guarantees=RunGuarantees(names=[RECOVERY], tests=[test], leaders=[*leaders], met={kind: met}))
+
+
 def recovering_only_from(*targets):
     """Return a system that takes writes only while one of these targets is hit."""
 
     def system(case):
         kinds = planned_kinds(case)
-        cell = {"guarantee": RECOVERY, "faults": RESTART if RESTART in kinds else kinds[0]}
-        if targets_of(case)[-1] in targets or not MISSED_WRITES.applies_to(RECOVERY, cell["faults"]):
-            guarantees = RunGuarantees(names=[RECOVERY], tests=[GuaranteeTest(**cell, outcome="held", detail="runs")])
-        else:
-            guarantees = RunGuarantees(names=[RECOVERY], missed=[MissedTest(**cell, reason="missed writes")])
-        return replace(VALID, guarantees=guarantees)
+        return held_under(
+            RESTART if RESTART in kinds else kinds[0], {MISSED_WRITES: int(targets_of(case)[-1] in targets)}
+        )
 
     return system
 
@@ -49,14 +52,24 @@ def recovery_cells(search):
 def test_a_system_with_failover_needs_no_further_run(tmp_path):
     search = search_of(describe(tmp_path))
     assert len(openings(search, recovering_only_from("leader"))) == OPENING
-    assert {cell.state for cell in recovery_cells(search).values()} == {"held"}
+    assert {cell.marked_text for cell in recovery_cells(search).values()} == {"held"}
 
 
 def test_without_failover_a_follower_is_hit_by_each_kind_of_fault(tmp_path):
     search = search_of(describe(tmp_path))
     added = openings(search, recovering_only_from("follower"))[OPENING:]
     assert list(map(targets_of, added)) == [["follower"]] * 2 + [["leader", "follower"]]
-    assert {cell.state for cell in recovery_cells(search).values()} == {"held"}
+    assert {cell.marked_text for cell in recovery_cells(search).values()} == {"held"}
+
+
+def test_a_resumed_search_hits_a_follower_if_an_earlier_version_had_withheld_the_cell(tmp_path):
+    def system(case):
+        missed = MissedTest(guarantee=RECOVERY, faults=planned_kinds(case)[0], reason="missed writes")
+        return replace(VALID, guarantees=RunGuarantees(names=[RECOVERY], missed=[missed]))
+
+    search = search_of(describe(tmp_path))
+    assert ["follower"] in map(targets_of, openings(search, system)[OPENING:])
+    assert "An earlier version did not count such runs (no write to catch" in recovery_cells(search)["pause"].reason
 
 
 def test_without_roles_each_replica_is_hit_in_turn_but_only_once(tmp_path):
@@ -87,9 +100,7 @@ def always_held(*leaders):
     def system(case):
         kind = planned_kinds(case)[0]
         hits = [leader for leader in leaders if leader in targets_of(case) or targets_of(case)[0] == "all"]
-        tests = [GuaranteeTest(guarantee=RECOVERY, faults=kind, outcome="held", detail="runs")]
-        guarantees = RunGuarantees(names=[RECOVERY], tests=tests, leaders=list(leaders), hits={kind: hits})
-        return replace(VALID, guarantees=guarantees)
+        return held_under(kind, {LEADER_HITS: int(hits == list(leaders))}, leaders)
 
     return system
 
@@ -100,16 +111,16 @@ def test_the_search_aims_at_the_only_replica_that_takes_writes(tmp_path):
     assert targets_of(cases[0]) == ["leader"]
     assert not any("in turn" in case.case for case in cases)
     assert "one follower does not hear the leader" in search.plans[0].pattern_names
-    assert recovery_cells(search)["network"].state == "held"
+    assert recovery_cells(search)["network"].marked_text == "held"
 
 
-def test_if_all_replicas_take_writes_each_is_hit_before_a_cell_holds(tmp_path):
+def test_if_all_replicas_take_writes_a_cell_is_thin_until_each_was_hit(tmp_path):
     search = search_of(describe(tmp_path, "read write", leader=""))
     play(search, always_held("n1", "n2", "n3"), 1)
-    assert "no conclusive run has hit each of n1, n2 and n3" in recovery_cells(search)["network"].reason
+    assert recovery_cells(search)["network"].thin == "the leader may have been spared"
     added = [case for case in openings(search, always_held("n1", "n2", "n3")) if "in turn" in case.case]
     assert [planned_kinds(case) for case in added] == [["network"], ["pause"]]
-    assert {recovery_cells(search)[kind].state for kind in ("network", "pause", "crash")} == {"held"}
+    assert {recovery_cells(search)[kind].marked_text for kind in ("network", "pause", "crash")} == {"held"}
 
 
 @pytest.mark.parametrize(("fatal_kinds", "runs"), [(["power loss"], 1), (["power loss", "crash"], 0), ([], 0)])

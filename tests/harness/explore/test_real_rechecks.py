@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from dataclasses import replace
 from itertools import product
 
@@ -10,7 +11,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.cli.output.real_coverage import describe_recheck
-from rashomon.harness.checkers.guarantees import READS_CURRENT, WRITES_KEPT
+from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
 from rashomon.harness.crash_points import ANY, HeldCall
 from rashomon.harness.diagnosis.held_rules import DECIDED
 from rashomon.harness.explore.real.findings import add_findings, count_attempt
@@ -25,6 +26,8 @@ from rashomon.harness.explore.real.state import (
     Version,
 )
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.history import counts
+from rashomon.harness.history.counts import MIB, Counts
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from tests.support.search_runs import choice_of
@@ -61,7 +64,7 @@ def repeat(earlier, *outcomes):
 
 def with_tests(outcome_by_kind, guarantee=WRITES_KEPT):
     tests = [GuaranteeTest(guarantee=guarantee, faults=kind, outcome=word) for kind, word in outcome_by_kind.items()]
-    guarantees = RunGuarantees(names=[WRITES_KEPT, READS_CURRENT], tests=tests)
+    guarantees = RunGuarantees(names=[WRITES_KEPT, READS_CURRENT, REPLICAS_RECOVER], tests=tests)
     return replace(VALID, verdict="violation", anomalies=["stale read"], guarantees=guarantees)
 
 
@@ -133,6 +136,84 @@ def test_an_invocation_gives_up_on_a_finding_and_turns_to_the_next():
     assert numbers == [1] * 12 + [2] * 6
     assert (stuck.is_pending, fixed.is_pending) == (True, False)
     assert [trial.number for trial in rechecks_of(recurred, stuck, fixed).trials()] == [1]
+
+
+# ---- the counts of the finding's runs
+
+
+def lacking(needed, met, guarantee=WRITES_KEPT, control="absent"):
+    """Return what a repeat with the counts `met` lacks, or an empty string if it is conclusive."""
+    earlier = earlier_loss(Damage(guarantee=guarantee, anomaly="lost write", faults=["network"]))
+    earlier.finding.met = needed and Counts(by_name=needed)
+    earlier.finding.reduction.without_partial_writes = control
+    outcome = with_tests({"network": "held"}, guarantee)
+    outcome.guarantees.met.update(network=Counts(by_name=met), pause=Counts(by_name=needed or {}))
+    repeat(earlier, outcome)
+    (reason,) = earlier.inconclusive_by_reason or ["the faults met , unlike those of the finding"]
+    assert earlier.valid != bool(earlier.inconclusive_by_reason)
+    return re.fullmatch("the faults met (.*), unlike those of the finding", reason)[1]
+
+
+HOLE = {"hole in a file": 1, counts.WRITTEN_BYTES: 20 * MIB}
+
+
+@pytest.mark.parametrize(
+    ("needed", "met", "expected"),
+    [
+        (HOLE, HOLE | {counts.WRITTEN_BYTES: 10 * MIB}, ""),
+        (HOLE, {"torn append": 1, counts.WRITTEN_BYTES: 20 * MIB}, "no hole in a file"),
+        (HOLE, HOLE | {counts.WRITTEN_BYTES: 2048}, "only 2 KiB of data instead of 20.0 MiB"),
+        ({counts.WRITTEN_BYTES: MIB}, {counts.WRITTEN_BYTES: 5}, "only 5 bytes of data instead of 1.0 MiB"),
+        ({counts.WRITTEN_BYTES: MIB - 1}, {}, ""),
+        (None, {}, ""),
+        ({counts.WRITES: 110}, {counts.WRITES: 33}, "fewer than half of 110 writes"),
+        ({counts.WRITES: 110}, {counts.WRITES: 55}, ""),
+        ({counts.WRITES: 20}, {counts.WRITES: 5}, ""),
+        pytest.param({counts.WRITES: 5000}, {counts.WRITES: 100}, "", id="the fix adds a sync"),
+        pytest.param({counts.TAKEOVERS: 1}, {counts.TAKEOVERS: 0}, "no takeover", id="a longer timeout"),
+        ({counts.TAKEOVERS: 2}, {counts.TAKEOVERS: 1}, ""),
+        ({counts.TAKEOVERS: 0}, {counts.TAKEOVERS: 0}, ""),
+        ({counts.TOTAL_OUTAGES: 1, "delete": 4}, {counts.TOTAL_OUTAGES: 0}, "no outage of all replicas and no delete"),
+    ],
+)
+def test_a_repeat_is_conclusive_only_without_a_zero_where_its_finding_had_none(needed, met, expected):
+    assert lacking(needed, met) == expected
+
+
+@pytest.mark.parametrize(
+    ("count", "guarantees"),
+    [
+        (counts.TAKEOVERS, [WRITES_KEPT, REPLICAS_RECOVER, READS_CURRENT]),
+        (counts.WRITES_ELSEWHERE, [WRITES_KEPT]),
+        (counts.RECENT_WRITES, [WRITES_KEPT]),
+        (counts.LASTING_OVERWRITES, [WRITES_KEPT]),
+        (counts.CAUGHT_UP_READS, [REPLICAS_RECOVER]),
+        *((count, []) for count in (counts.WRITES_DURING, counts.MISSED_WRITES, counts.RESTARTS_FROM_DISK)),
+        *((count, []) for count in (counts.LEADER_HITS, counts.LASTING_WRITES, counts.LASTING_DELETES)),
+        *((count, []) for count in (counts.LATER_READS, counts.FAULTS, counts.WRITES, counts.EARLIER_RUNS)),
+    ],
+)
+def test_a_count_that_a_real_fix_may_turn_into_zero_is_not_compared(count, guarantees):
+    candidates = (WRITES_KEPT, REPLICAS_RECOVER, READS_CURRENT)
+    assert [name for name in candidates if lacking({count: 1}, {count: 0}, name)] == guarantees
+
+
+@pytest.mark.parametrize(
+    ("count", "guarantee"),
+    [
+        *((count, WRITES_KEPT) for count in (counts.TAKEOVERS, counts.WRITES_ELSEWHERE, counts.LASTING_OVERWRITES)),
+        (counts.CAUGHT_UP_READS, REPLICAS_RECOVER),
+    ],
+)
+def test_a_count_that_the_repeat_could_not_measure_is_no_zero(count, guarantee):
+    assert lacking({count: 1}, {}, guarantee) == ""
+
+
+@pytest.mark.parametrize(
+    ("met", "expected"), [({counts.PARTIAL_FILES: 1, "tail of zeros in a file": 1}, ""), ({}, "no partly written file")]
+)
+def test_any_partly_written_file_suffices_until_a_control_has_shown_that_the_state_matters(met, expected):
+    assert lacking({"hole in a file": 1, counts.PARTIAL_FILES: 1}, met, control="untried") == expected
 
 
 # ---- the chance that an unfixed bug passes

@@ -1,4 +1,4 @@
-"""A search strengthens thin cells, shares its time among its systems, and confirms a fix only under the same circumstances."""
+"""A search strengthens thin cells, shares its time among its systems, and keeps the counts of a finding's runs."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ import pytest
 
 from rashomon.cli.output.real_coverage import describe_ballast
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
-from rashomon.harness.history.circumstances import MIB, FaultCircumstances
+from rashomon.harness.history.counts import LASTING_WRITES, Counts
 from rashomon.harness.run_result import Damage, RunGuarantees
-from tests.harness.diagnosis.test_circumstances import held
-from tests.harness.explore.test_real_rechecks import earlier_loss, lost_under, repeat, with_tests
+from tests.harness.diagnosis.test_cell_evidence import held
 from tests.harness.explore.test_real_search import OPENING, VALID, describe, has_strace, play, search_of  # noqa: F401
 from tests.support.staged_runs import WRITES
 
@@ -22,7 +21,7 @@ pytestmark = pytest.mark.slow
 def test_a_thin_cell_gets_one_longer_run_after_the_opening(tmp_path, writes, expected):
     def system(case):
         loses_power = "power loss" in planned_kinds(case)
-        return replace(VALID, guarantees=held("power loss", lasting_writes=writes)) if loses_power else VALID
+        return replace(VALID, guarantees=held("power loss", {LASTING_WRITES: writes})) if loses_power else VALID
 
     played = play(search_of(describe(tmp_path)), system, OPENING + 10)
     added = [trial for trial, _ in played if trial.words.endswith("after more operations")]
@@ -50,47 +49,10 @@ def test_a_finding_needs_only_what_all_its_runs_have_met(tmp_path):
     events = iter([["hole in a file", "write"], ["hole in a file", "torn append"]])
 
     def system(case):
-        met = FaultCircumstances(faults=1, events=next(events))
+        met = Counts(by_name=dict.fromkeys(next(events), 1))
         damage = Damage(guarantee=WRITES, anomaly="lost write", faults=["crash"], met=met)
         return replace(VALID, verdict="violation", anomalies=["lost write"], guarantees=RunGuarantees(damage=[damage]))
 
     search = search_of(describe(tmp_path))
     play(search, system, 2)
-    assert [finding.met.events for finding in search.state.findings] == [["hole in a file"]]
-
-
-HOLE = FaultCircumstances(events=["hole in a file"], written_bytes=20 * MIB)
-
-
-@pytest.mark.parametrize(
-    ("needed", "met", "lacking"),
-    [
-        (HOLE, replace(HOLE, written_bytes=15 * MIB), ""),
-        (HOLE, replace(HOLE, events=["torn append"]), "no hole in a file"),
-        (HOLE, replace(HOLE, written_bytes=2048), "only 2 KiB of data instead of 20.0 MiB"),
-        (None, FaultCircumstances(), ""),
-        (FaultCircumstances(writes=110), FaultCircumstances(writes=33), "fewer than half of 110 writes"),
-        (FaultCircumstances(writes=110), FaultCircumstances(writes=60), ""),
-        (FaultCircumstances(writes=20), FaultCircumstances(writes=5), ""),
-        pytest.param(FaultCircumstances(writes=5000), FaultCircumstances(writes=300), "", id="the fix adds a sync"),
-    ],
-)
-def test_a_repeat_is_conclusive_only_under_the_circumstances_of_its_finding(needed, met, lacking):
-    earlier = earlier_loss(lost_under("network"))
-    earlier.finding.met = needed
-    earlier.finding.reduction.without_partial_writes = "absent"
-    outcome = with_tests({"network": "held"})
-    outcome.guarantees.met["network"] = met
-    repeat(earlier, outcome)
-    reasons = [f"the faults met {lacking}, unlike those of the finding"] if lacking else []
-    assert (earlier.valid, list(earlier.inconclusive_by_reason)) == (0 if lacking else 1, reasons)
-
-
-@pytest.mark.parametrize(("events", "conclusive"), [(["partly written file", "tail of zeros in a file"], 1), ([], 0)])
-def test_any_partly_written_file_suffices_until_a_control_has_shown_that_the_state_matters(events, conclusive):
-    earlier = earlier_loss(lost_under("network"))
-    earlier.finding.met = FaultCircumstances(events=["hole in a file", "partly written file"])
-    outcome = with_tests({"network": "held"})
-    outcome.guarantees.met["network"] = FaultCircumstances(events=events)
-    repeat(earlier, outcome)
-    assert earlier.valid == conclusive
+    assert [finding.met.by_name for finding in search.state.findings] == [{"hole in a file": 1, "write": 0}]

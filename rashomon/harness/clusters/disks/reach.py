@@ -18,6 +18,8 @@ _MIN_WRITES = 5
 """Files without recognizable values have changed with the workload only if they were written this often, unlike a PID file."""
 _MIN_DATA_BYTES = 128
 """Smaller files without several values are counters or metadata."""
+_MAX_NUMBER_BYTES = 8
+"""The size of a process ID and a newline."""
 _MIN_QUOTED_SHARE = 0.8
 """The share of the values in an untracked log of messages that the data files must have too."""
 _MAX_LISTED = 8
@@ -28,7 +30,9 @@ def power_reach(survey_by_replica: Mapping[str, ReplicaSurvey], has_tracers: boo
     data = {replica: _data_files(survey.files, has_tracers) for replica, survey in survey_by_replica.items()}
     records = (file for files in data.values() for file in files if file.kind in ("text", "binary"))
     stored = {tracer for file in records for tracer in file.held}
-    untracked = {replica: _untracked_files(survey.files, stored) for replica, survey in survey_by_replica.items()}
+    untracked = {
+        replica: _untracked_files(survey.files, stored, has_tracers) for replica, survey in survey_by_replica.items()
+    }
     if any(untracked.values()):
         return PowerReach("untracked", _names(untracked))
     renamed = {replica: [file for file in files if file.has_unsynced_rename] for replica, files in data.items()}
@@ -56,13 +60,24 @@ def _data_files(files: Sequence[SurveyedFile], has_tracers: bool) -> list[Survey
     return encoded if is_data else []
 
 
-def _untracked_files(files: Sequence[SurveyedFile], stored: Collection[str]) -> list[SurveyedFile]:
+def _untracked_files(files: Sequence[SurveyedFile], stored: Collection[str], has_tracers: bool) -> list[SurveyedFile]:
     """Return the untracked files of one replica that may have data. `stored` are the tracers in the data files."""
     changed = [file for file in files if not file.is_tracked and (file.writes or file.has_unseen_changes)]
     changed = [file for file in changed if file.size != 0 and not _has_no_data(file, stored)]
+    changed = [file for file in changed if not (has_tracers and _is_marker(file, stored))]
     if sum(file.writes for file in changed) >= _MIN_WRITES:
         return changed
     return [file for file in changed if file.held or file.has_unseen_changes]
+
+
+def _is_marker(file: SurveyedFile, stored: Collection[str]) -> bool:
+    """Return whether a file has a few bytes without any value, and is rarely written, as a PID file is.
+
+    Unless the values were found in the data files, a file with more than a number may be the encoded value of one key.
+    """
+    limit = _MIN_DATA_BYTES if len(stored) > 1 else _MAX_NUMBER_BYTES
+    is_small = file.size is not None and file.size <= limit
+    return is_small and file.writes < _MIN_WRITES and not (file.held or file.has_unseen_changes)
 
 
 def _has_no_data(file: SurveyedFile, stored: Collection[str]) -> bool:

@@ -13,9 +13,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
+from rashomon.harness.diagnosis.cell_evidence import SPARED_LEADER
 from rashomon.harness.diagnosis.consistency import kept_cluster_down
 from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS
-from rashomon.harness.diagnosis.held_rules import MISSED_WRITES, REACHED_DATA, LeaderHits
+from rashomon.harness.diagnosis.held_rules import REACHED_DATA
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import (
     CATCH_UP_RUNS,
@@ -28,6 +29,7 @@ from rashomon.harness.explore.real.playbook import (
 )
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import Trial
+from rashomon.harness.history.counts import LEADER_HITS, MISSED_WRITES
 from rashomon.harness.run_result import RunGuarantees
 
 
@@ -62,24 +64,24 @@ def _is_power_loss_blocked(state: SearchState, subject: int) -> bool:
 
 
 def _needs_follower(results: Sequence[RunGuarantees], kind: str) -> bool:
-    """Return whether a cell has no result, and a run has shown that it needs another target."""
+    """Return whether no replica has had to catch up, and a run has shown that this takes another target."""
     cell = (REPLICAS_RECOVER, kind)
     tests = [test for result in results for test in result.tests if (test.guarantee, test.faults) == cell]
     missed = [test for result in results for test in result.missed if (test.guarantee, test.faults) == cell]
     damage = [item for result in results for item in result.damage if item.guarantee == REPLICAS_RECOVER]
-    if any(test.outcome != "unknown" for test in tests) or any(kind in item.faults for item in damage):
+    decided = (test.met for test in tests if test.outcome != "unknown")
+    if any(not (met and met.is_zero(MISSED_WRITES)) for met in decided) or any(kind in item.faults for item in damage):
         return False
     reasons = {test.reason for test in tests} | {test.reason for test in missed}
-    return MISSED_WRITES.name in reasons or REACHED_DATA.name in reasons
+    has_zero = any(kind in result.met and result.met[kind].is_zero(MISSED_WRITES) for result in results)
+    return has_zero or not reasons.isdisjoint((MISSED_WRITES, REACHED_DATA.name))
 
 
 def _may_have_spared_leader(results: Sequence[RunGuarantees], kind: str) -> bool:
-    """Return whether a cell would be `held` once each replica has been hit."""
-    hits = LeaderHits()
-    for result in results:
-        hits.add(result)
-    held = (test for result in results for test in result.tests if test.faults == kind and test.outcome == "held")
-    return any(hits.missing(test.guarantee, kind) for test in held)
+    """Return whether a guarantee has held only in runs that did not hit each replica."""
+    held = [test for result in results for test in result.tests if test.faults == kind and test.outcome == "held"]
+    spared = {test.guarantee for test in held if test.met and SPARED_LEADER.limits(test.guarantee, kind, test.met)}
+    return bool(spared - {test.guarantee for test in held if test.met and test.met[LEADER_HITS]})
 
 
 def _replicas_of(plan: Plan) -> Sequence[str]:

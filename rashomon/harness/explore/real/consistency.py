@@ -67,10 +67,12 @@ def table_of_search(state: SearchState, subject: int, system: str) -> Consistenc
 
 
 def may_fill_table(state: SearchState, trials: Sequence[Trial]) -> bool:
-    """Return whether one of these runs has a kind of fault under which a cell is `unknown` or `not tested`."""
+    """Return whether one of these runs has a kind of fault under which a cell is `unknown`, `not tested` or thin."""
     for subject in {trial.subject for trial in trials}:
         table = table_of_search(state, subject, "")
-        open_kinds = {cell.faults for row in table.rows for cell in row.cells if cell.reason} if table else set()
+        open_kinds = (
+            {cell.faults for row in table.rows for cell in row.cells if cell.reason or cell.thin} if table else set()
+        )
         if any(open_kinds.intersection(trial.choice.fault_kinds) for trial in trials if trial.subject == subject):
             return True
     return False

@@ -1,5 +1,6 @@
-"""Reads saved searches, and translates format 1.
+"""Reads saved searches, and translates formats 1 and 2.
 
+Format 2 stored the counts of runs as format 1 of `results.json` did.
 Format 1 stored each run as a whole campaign, and had separate records for isolating steps, isolating points, and reducing.
 The result is as untrusted as the file: its runs have to pass `fit_choice` before they are loaded.
 """
@@ -21,6 +22,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.state import RealFinding, SearchState, SuspectedStep, Version
 from rashomon.harness.explore.real.steps import step_runs
 from rashomon.harness.explore.real.subject import WITHOUT_MODEL, Entry, Subject
+from rashomon.harness.history.earlier_formats import translate_counts
 from rashomon.harness.runs.directories import referenced_files
 from rashomon.harness.sources import files_of_system, short_name
 
@@ -33,9 +35,12 @@ def read_state(content: bytes, subjects: Sequence[Subject] = (), fingerprint: st
     Only a search that may be resumed needs the current `subjects` and their `fingerprint`.
     """
     saved = from_json(content)
-    if not isinstance(saved, dict) or saved.get("format", 1) != 1:
+    if not isinstance(saved, dict) or saved.get("format", 1) not in (1, 2):
         return SearchState.model_validate_json(content)
     try:
+        saved = translate_counts(saved)
+        if saved.get("format") == 2:
+            return _validate(saved)
         state = _translate(saved)
         for finding, old in zip(state.findings, saved.get("findings", []), strict=True):
             if subjects and finding.isolation is None and finding.best.choice.has_steps:
@@ -54,7 +59,11 @@ def _translate(saved: dict[str, Any]) -> SearchState:
         for version in filter(None, (finding["best"], finding.get("smaller"))):
             version["choice"] = _choice_of(version["entry"])
         finding["reduction"] = _reduction_of(finding)
-    return SearchState.model_validate_json(to_json({**saved, "format": 2}))
+    return _validate(saved)
+
+
+def _validate(translated: dict[str, Any]) -> SearchState:
+    return SearchState.model_validate_json(to_json({**translated, "format": 3}))
 
 
 def _choice_of(entry: Entry) -> dict[str, Any]:

@@ -28,7 +28,7 @@ from rashomon.harness.explore.real.sightings import (
 from rashomon.harness.explore.real.state import RealFinding, SearchState, SuspectedStep, Version
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.circumstances import FaultCircumstances
+from rashomon.harness.history.counts import Counts
 from rashomon.harness.run_result import Damage
 from rashomon.harness.workloads import WORKLOADS
 
@@ -262,7 +262,7 @@ def _summarize(finding: RealFinding, members: Sightings) -> None:
     causes = (damage.cause for damage in finding.sightings if damage.guarantee == finding.guarantee)
     finding.cause = min(filter(None, causes), default="")
     recorded = [member.damage.met for member in confirmed if member.damage.guarantee == finding.guarantee]
-    finding.met = FaultCircumstances.common(list(filter(None, recorded))) if recorded and all(recorded) else None
+    finding.met = Counts.common(list(filter(None, recorded))) if recorded and all(recorded) else None
     finding.runs = max(1, sum({member.run: member.search_runs for member in members}.values()))
     finding.was_awaited = any(member.was_awaited for member in confirmed)
 

@@ -3,11 +3,10 @@
 Real runs are not deterministic, so one passing run says little. A finding counts until it has been absent from enough
 conclusive repeats (`EarlierFinding.needed`), and even then nothing proves that the bug is gone.
 
-A repeat is conclusive if it has reached the finding's condition, and the finding's guarantee has held there. The condition
-consists of the finding's own kinds of fault, of the `FaultCircumstances` that all its runs had, and of its crash points. A fix
-often changes the calls around a crash point, so
-new points on the same files can replace a point that no longer occurs. A point that the earlier search knew cannot: the
-store may merely have stopped reaching the code with the bug.
+A repeat is conclusive if the finding's guarantee has held under the finding's own kinds of fault, if it has no zero where all
+runs of the finding had none, and if it has crashed at the finding's points. A fix often changes the calls around a crash
+point, so new points on the same files can replace a point that no longer occurs. A point that the earlier search knew cannot:
+the store may merely have stopped reaching the code with the bug.
 """
 
 from __future__ import annotations
@@ -16,18 +15,37 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
 from rashomon.harness.crash_points import ANY, files_of_point
+from rashomon.harness.diagnosis.cell_evidence import KEPT, format_size
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
 from rashomon.harness.diagnosis.held_rules import RULE_BY_NAME, explain_shortfall
 from rashomon.harness.explore.real.point_runs import with_more_points
 from rashomon.harness.explore.real.state import EarlierFinding, Purpose, RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.history.circumstances import EVENT_BY_FILE_STATE, FaultCircumstances
+from rashomon.harness.history import counts
+from rashomon.harness.history.counts import MIB, Counts
 from rashomon.harness.history.point_coverage import PointCoverage
-from rashomon.harness.text import join_names
+from rashomon.harness.text import counted, join_names
 
 _ATTEMPTS_PER_REPEAT = 2
 """An invocation gives up on a finding after this many attempts for each repeat that it needs, and goes on searching."""
+_FEW_WRITES = 100
+"""A fix often slows a store down, so a repeat may have fewer writes than its finding, unless it has fewer than this."""
+_GUARANTEES_BY_COUNT: dict[str, tuple[str, ...]] = {
+    # A fix may make writes wait for a cut-off replica, or keep a replica from exiting at a disk error.
+    **dict.fromkeys((counts.WRITES_DURING, counts.MISSED_WRITES, counts.RESTARTS_FROM_DISK), ()),
+    # A fix may let every replica forward writes, so that the leader is no longer known.
+    counts.LEADER_HITS: (),
+    # The rules for `held` demand these where they matter, and `_lacking` compares the amount of data.
+    **dict.fromkeys((counts.LASTING_WRITES, counts.LASTING_DELETES, counts.LATER_READS), ()),
+    **dict.fromkeys((counts.FAULTS, counts.WRITES, counts.WRITTEN_BYTES, counts.EARLIER_RUNS), ()),
+    # Rejecting reads or writes fixes a stale read, but only hides a replica that stays behind, or a lossy failover.
+    counts.CAUGHT_UP_READS: (REPLICAS_RECOVER,),
+    **dict.fromkeys((counts.WRITES_ELSEWHERE, counts.RECENT_WRITES, counts.LASTING_OVERWRITES), KEPT),
+}
+"""The counts that a real fix may turn into zero, each with the guarantees for whose findings it is compared anyway."""
+_NOT_ALWAYS_MEASURED = (counts.TAKEOVERS, counts.WRITES_ELSEWHERE, counts.CAUGHT_UP_READS, counts.LASTING_OVERWRITES)
 
 
 class Rechecks:
@@ -112,15 +130,28 @@ def _own_kinds(finding: RealFinding) -> list[str]:
     return planned if planned and not needs_no_fault else [NO_FAULT]
 
 
-def _needed_circumstances(finding: RealFinding) -> FaultCircumstances:
-    """Return what a repeat must meet. Any partly written file suffices, unless the finding was absent without such files.
+def _lacking(finding: RealFinding, met: Counts) -> list[str]:
+    """Return phrases such as `no takeover` for what every run of a finding has had, and a repeat has not.
 
-    A store that does not sync leaves holes by chance, and can no longer leave them once it has been fixed.
+    Any partly written file suffices, unless the finding was absent without such files. A store that does not sync leaves
+    holes by chance, and can no longer leave them once it has been fixed.
     """
-    met = finding.met or FaultCircumstances()
-    if finding.reduction.without_partial_writes == "absent":
-        return met
-    return replace(met, events=[event for event in met.events if event not in EVENT_BY_FILE_STATE.values()])
+    needed, guarantee = finding.met or Counts(), finding.guarantee
+    excused = [name for name in _NOT_ALWAYS_MEASURED if name not in met.by_name]
+    if finding.reduction.without_partial_writes != "absent":
+        excused += counts.COUNT_BY_FILE_STATE.values()
+    phrases = [
+        "no outage of all replicas" if name == counts.TOTAL_OUTAGES else f"no {name}"
+        for name, count in sorted(needed.by_name.items())
+        if count and not met[name] and name not in excused and guarantee in _GUARANTEES_BY_COUNT.get(name, [guarantee])
+    ]
+    size, needed_size = met[counts.WRITTEN_BYTES], needed[counts.WRITTEN_BYTES]
+    writes, needed_writes = met[counts.WRITES], needed[counts.WRITES]
+    if needed_size >= MIB and 2 * size < needed_size:
+        phrases.append(f"only {format_size(size)} of data instead of {format_size(needed_size)}")
+    elif writes < _FEW_WRITES <= 2 * needed_writes and 2 * writes < needed_writes:
+        phrases.append(f"fewer than half of {counted(needed_writes, 'write')}")
+    return phrases
 
 
 def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
@@ -141,8 +172,8 @@ def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
             return f"a new habit of the client could have hidden the finding. {rule.explain()}".rstrip(".")
     untested = [kind for kind in kinds if kind not in outcome.guarantees.passed_kinds(guarantee)]
     if not untested:
-        met = FaultCircumstances.total(list(outcome.guarantees.met.values()), of_one_run=True)
-        lacking = [] if kinds == [NO_FAULT] else met.lacks(_needed_circumstances(finding))
+        own = [met for kind, met in outcome.guarantees.met.items() if kind in kinds]
+        lacking = [] if kinds == [NO_FAULT] else _lacking(finding, Counts.total(own, of_one_run=True))
         return f"the faults met {join_names(lacking)}, unlike those of the finding" if lacking else ""
     shortfall = explain_shortfall(outcome.guarantees, guarantee, untested[0])
     return f'"{guarantee}" was not shown to hold under {join_names(untested)}. {shortfall}'.rstrip(". ")

@@ -19,7 +19,7 @@ from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.sightings import DamageSighting
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.ballast import BallastRecord
-from rashomon.harness.history.circumstances import FaultCircumstances
+from rashomon.harness.history.counts import Counts
 from rashomon.harness.history.flow_trials import PairProgress
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
@@ -245,7 +245,7 @@ class RealFinding(BaseModel):
     """The other anomalies of the runs that showed the finding."""
     sightings: list[Damage] = []
     """The distinct damage with which runs have shown the finding. Empty for a flow."""
-    met: FaultCircumstances | None = None
+    met: Counts | None = None
     """What the faults have met in every run that showed the finding. None if one of these runs has not recorded it."""
     anchor: int | None = Field(default=None, ge=0)
     """The index in `SearchState.sightings` that ties the finding to its group. None for a flow, and in earlier versions."""
@@ -382,7 +382,7 @@ class LoadedFiles(BaseModel):
 class SearchState(BaseModel):
     """The content of `explore-real.json`."""
 
-    format: Literal[2] = 2
+    format: Literal[3] = 3
     fingerprint: str
     """A hash of the campaign and the files of its systems. A search is resumed only if the hash is unchanged."""
     digests: dict[str, str] = {}

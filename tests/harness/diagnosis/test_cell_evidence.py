@@ -1,0 +1,288 @@
+"""What the faults of a run have met, and how the cells of the consistency report show it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
+from rashomon.harness.checkers.run.liveness import observation
+from rashomon.harness.diagnosis.cell_evidence import why_thin
+from rashomon.harness.diagnosis.consistency import tables_of_runs
+from rashomon.harness.diagnosis.held_rules import ALL_DELIVERED
+from rashomon.harness.history import counts
+from rashomon.harness.history.counts import Counts
+from rashomon.harness.report.job_summary import JobSummary
+from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
+from tests.harness.diagnosis.test_held_rules import FOLLOWER, LEADER, finished, outage
+from tests.support.staged_runs import ALL, DELETES, READS, RECOVERY, STEP_NS, WRITES, Run, with_data
+
+
+def table_of(*runs):
+    (table,) = tables_of_runs(("store", run, "run") for run in runs)
+    return table
+
+
+def cell_of(table, kind, guarantee=WRITES):
+    return next(cell for row in table.rows for cell in row.cells if (row.guarantee, cell.faults) == (guarantee, kind))
+
+
+def held(kind="crash", by_name=None):
+    met = Counts(by_name={counts.FAULTS: 1, counts.WRITES: 50, counts.LASTING_WRITES: 50, **(by_name or {})})
+    test = GuaranteeTest(guarantee=WRITES, faults=kind, outcome="held", detail="evidence", met=met)
+    return RunGuarantees(names=[WRITES], tests=[test], met={kind: met})
+
+
+def test_the_faults_of_a_run_count_a_write_once_and_a_cell_adds_up_its_runs():
+    run = with_data()
+    for number in range(5):
+        run.send("write", f"key {number}", "x" * 1024)
+    guarantees = finished(outage(outage(run, writes=False), writes=False)).guarantees()
+    for test in filter(lambda test: test.met, guarantees.tests):
+        test.met.by_name[counts.RECENT_WRITES] = 1
+    alone = cell_of(table_of(guarantees), "crash")
+    assert (alone.rests_on, alone.thin) == (
+        "2 crashes, 6 writes read back, up to 5 KiB written",
+        "only 6 writes read back",
+    )
+    together = cell_of(table_of(guarantees, guarantees), "crash")
+    assert (together.rests_on, together.thin) == ("4 crashes in 2 runs, 12 writes read back, up to 5 KiB written", "")
+
+
+def test_a_fault_without_effect_is_no_evidence():
+    guarantees = finished(outage(outage(with_data(), writes=False), writes=False, effective=False)).guarantees()
+    assert guarantees.met["crash"][counts.FAULTS] == cell_of(table_of(guarantees), "crash").met[counts.FAULTS] == 1
+
+
+def test_a_power_loss_records_the_states_of_files_and_unsynced_renames():
+    run = with_data()
+    rows = [{"replica": "n1", "file": "data", "left": "hole", "start": 0, "end": 4096}]
+    run.inject("kill", power="reached", evidence={"effective": True, "measurements": rows})
+    run.events[-1]["power_reach"]["renamed"] = ["n1/data"]
+    run.heal()
+    table = table_of(finished(run).guarantees())
+    cell = cell_of(table, "power loss")
+    assert cell.thin.endswith(
+        "a real power loss could undo the unsynced rename of n1/data, but the simulated one did not"
+    )
+    assert [cell.met[name] for name in (counts.PARTIAL_FILES, "hole in a file", "torn append")] == [1, 1, 0]
+
+
+@pytest.mark.parametrize(("dequeues", "lasting"), [(0, 2), (2, 0)])
+def test_only_the_elements_that_are_still_queued_can_be_lost(dequeues, lasting):
+    run = Run(workload={"name": "queue"}, machine="queue")
+    for value in (1, 2):
+        run.send("enqueue", "q", value)
+    for value in (1, 2)[:dequeues]:
+        run.send("dequeue", "q", result=value)
+    outage(run, writes=False).finish({})
+    run.send("dequeue", "q")
+    met = run.guarantees().met["crash"]
+    assert (met.by_name["enqueue"], met.by_name["dequeue"], met[counts.LASTING_WRITES]) == (2, dequeues, lasting)
+
+
+def test_the_table_names_what_no_run_has_met():
+    first = held(by_name={"dequeue": 0, counts.EARLIER_RESTARTS: 0, counts.WRITTEN_BYTES: 2048})
+    table = table_of(first)
+    assert table.thin_cells == ["all guarantees: no dequeue."]
+    assert table.never_met == ("all guarantees: no replica was restarted twice in one run.",)
+    assert cell_of(table, "crash").rests_on == (
+        "1 crash, 50 writes read back, up to 2 KiB written, no dequeue, no replica was restarted twice in one run"
+    )
+    table = table_of(first, held(by_name={"dequeue": 1, counts.EARLIER_RESTARTS: 1, counts.WRITTEN_BYTES: 20 * 2**20}))
+    assert (table.thin_cells, table.never_met) == ([], ())
+    assert cell_of(table, "crash").rests_on == "2 crashes in 2 runs, 100 writes read back, up to 20.0 MiB written"
+
+
+def test_a_zero_is_no_fact_about_runs_that_did_not_count_it():
+    table = table_of(held(by_name={counts.TAKEOVERS: 0}), held(by_name={counts.EARLIER_RUNS: 1}))
+    assert table.never_met == ()
+
+
+def test_a_run_without_counts_keeps_its_result_and_nothing_is_claimed_about_it():
+    earlier = RunGuarantees(names=[WRITES], tests=[replace(held().tests[0], met=None)])
+    cell = cell_of(table_of(earlier), "crash")
+    assert (cell.state, cell.rests_on, cell.thin) == ("held", "evidence", "")
+    table = table_of(earlier, held())
+    assert cell_of(table, "crash").rests_on.endswith("; 1 more run")
+    assert table.never_met == ()
+
+
+@pytest.mark.parametrize(
+    ("guarantee", "found_under", "held_under", "state"),
+    [
+        (WRITES, "crash", "power loss", "unknown"),
+        (READS, "crash", "power loss", "held"),
+        (WRITES, "power loss", "crash", "held"),
+        (WRITES, "network", "power loss", "held"),
+        (WRITES, "no fault", "crash", "unknown"),
+        (READS, "no fault", "crash", "held"),
+    ],
+)
+def test_a_finding_withdraws_held_under_the_faults_that_include_its_own(guarantee, found_under, held_under, state):
+    finding = RunGuarantees(damage=[Damage(guarantee=guarantee, anomaly="lost write", faults=[found_under])])
+    cell = cell_of(table_of(held(held_under), finding), held_under)
+    assert (cell.state, bool(cell.reason)) == (state, state == "unknown")
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "thin"),
+    [
+        ("power loss", {"by_name": {counts.RECENT_WRITES: 0}}, "no write in the 0.5 s before"),
+        ("power loss", {"by_name": {counts.RECENT_WRITES: 1}}, ""),
+        ("restart", {"by_name": {counts.RECENT_WRITES: 0}}, ""),
+        (
+            "power loss",
+            {"renamed_files": ["n1/data"]},
+            "a real power loss could undo the unsynced rename of n1/data, but the simulated one did not",
+        ),
+        (
+            "power loss",
+            {"renamed_files": ["a", "b"]},
+            "a real power loss could undo the unsynced rename of a and 1 more file, but the simulated one did not",
+        ),
+        ("restart", {"by_name": {counts.CLEAN_EXITS: 0}}, "no replica shut down without an error code"),
+        ("restart", {"by_name": {counts.CLEAN_EXITS: 1}}, ""),
+        ("restart", {"by_name": {counts.TOTAL_OUTAGES: 0}}, "never all replicas at once"),
+    ],
+)
+def test_the_evidence_is_thin_if_the_faults_could_not_have_provoked_a_common_loss(kind, fields, thin):
+    enough = Counts(by_name={counts.LASTING_WRITES: 10, counts.LASTING_DELETES: 3})
+    met = Counts.total([enough, Counts(**fields)], of_one_run=True)
+    assert [why_thin(guarantee, kind, met) for guarantee in (WRITES, DELETES)] == [thin, thin]
+
+
+@pytest.mark.parametrize(
+    ("guarantee", "thin"),
+    [(WRITES, "only 9 writes read back"), (DELETES, "only 2 deleted keys read again"), (READS, "only 8 writes")],
+)
+def test_the_evidence_is_thin_with_few_changes(guarantee, thin):
+    met = Counts(by_name={counts.LASTING_WRITES: 9, counts.LASTING_DELETES: 2, counts.WRITES: 8})
+    assert why_thin(guarantee, "pause", met) == thin
+
+
+@pytest.mark.parametrize(
+    ("faults", "lacking"), [(["disk-slow"], "disk error"), (["disk-slow", "sync-fails"], ""), (["corrupt"], "")]
+)
+def test_a_slow_disk_is_no_disk_error(faults, lacking):
+    run = with_data()
+    for fault in faults:
+        outage(run, fault)
+    assert finished(run).lacks(WRITES, "disk", counts.DISK_ERRORS) == lacking
+
+
+def test_a_fault_counts_recent_writes_and_an_earlier_restart():
+    run = with_data()
+    once = finished(outage(run, writes=False)).guarantees().met["crash"]
+    assert once.is_zero(counts.RECENT_WRITES) and once.is_zero(counts.EARLIER_RESTARTS)
+    run = outage(with_data(), writes=False)
+    run.send("write", "b", 2)
+    run.events[-1]["time"] += STEP_NS - 400_000_000
+    twice = finished(outage(run, writes=False)).guarantees().met["crash"]
+    assert (twice[counts.RECENT_WRITES], twice[counts.EARLIER_RESTARTS]) == (1, 3)
+
+
+@pytest.mark.parametrize(("exit_code", "is_clean"), [(0, True), (-15, True), (143, True), (1, False)])
+def test_a_shutdown_that_ends_with_an_error_is_no_clean_exit(exit_code, is_clean):
+    rows = [{"replica": "n1", "signal": "SIGTERM", "was_killed": False, "exit_code": exit_code}]
+    run = outage(with_data(), "restart", writes=False, evidence={"effective": True, "measurements": rows})
+    met = finished(run).guarantees().met["restart"]
+    assert met.by_name[counts.CLEAN_EXITS] == is_clean
+
+
+@pytest.mark.parametrize(
+    ("injection", "zeros"),
+    [
+        (FOLLOWER, ["the leader may have been spared", "never all replicas at once"]),
+        (LEADER, ["never all replicas at once"]),
+        ({}, []),
+    ],
+)
+def test_a_restart_has_to_hit_the_leader(injection, zeros):
+    run = with_data()
+    run.add(observation(POSSIBLE_LEADERS, "", ["n1"]))
+    assert finished(outage(run, "restart", **injection)).cells(WRITES)["restart"].thin.split(", ")[1:] == zeros
+
+
+# ---- failovers, and replicas that had to catch up
+
+
+def isolated_primary(writers, leaders=("n1",)):
+    """Return a run in which n1 was isolated while some replicas acknowledged writes. No replica reports a role."""
+    run = with_data()
+    run.add(observation(POSSIBLE_LEADERS, "", list(leaders)))
+    run.inject("partition", ["n1"])
+    for replica in writers:
+        run.send("write", f"at {replica}", 2, replica=replica)
+    run.heal()
+    return run
+
+
+@pytest.mark.parametrize(
+    ("writers", "leaders", "zeros"),
+    [
+        (["n1"], ["n1"], ["no other replica took over"]),
+        ([], ["n1"], ["no other replica took over"]),
+        (["n1", "n2"], ["n1"], []),
+        (["n1"], ALL, ["no other replica acknowledged a write meanwhile"]),
+        (["n2"], ALL, []),
+    ],
+)
+def test_a_missing_failover_is_shown_with_the_cell(writers, leaders, zeros):
+    cell = finished(isolated_primary(writers, leaders)).cells(WRITES)["network"]
+    assert cell.state == "held" and "no other" not in cell.thin
+    assert [phrase for phrase in cell.rests_on.split(", ") if phrase.startswith("no other")] == zeros
+
+
+@pytest.mark.parametrize(
+    ("writers", "readers", "is_thin"),
+    [
+        pytest.param(["n1"], ["n1"], True, id="only the primary serves"),
+        pytest.param(["n1"], ["n1", "n3"], False, id="a backup serves reads"),
+        pytest.param(["n2"], ["n2", "n3"], True, id="the old primary serves nothing"),
+        pytest.param(["n2"], ["n1"], False, id="the old primary serves reads"),
+        pytest.param(ALL, ["n1"], False, id="every replica took writes"),
+    ],
+)
+def test_a_recovery_is_thin_unless_a_replica_that_missed_writes_was_read(writers, readers, is_thin):
+    run = isolated_primary(writers)
+    finished(run)
+    run.events = [event for event in run.events if event["f"] != "read" or event["replica"] in readers]
+    assert bool(run.lacks(RECOVERY, "network", counts.CAUGHT_UP_READS)) == is_thin
+
+
+def test_a_measurement_of_nothing_shows_its_zeros():
+    cell = finished(outage(with_data("staleness"), "pause", writes=False, **FOLLOWER)).cells(READS)["pause"]
+    assert (cell.state, cell.marked_text) == ("measured", "none stale (thin)")
+    assert "no write succeeded during the fault" in cell.thin
+
+
+def test_a_level_without_a_commit_since_the_fault_is_named():
+    run = Run("isolation", workload={"name": "list-append"}, machine="transactions")
+    for number, key in enumerate(["x@s", "x@rc"]):
+        run.send("transaction", "", [["append", key, number]], [["append", key, number]])
+    run.inject("pause")
+    run.heal()
+    run.send("transaction", "", [["append", "x@s", 3]], outcome="fail")
+    run.send("transaction", "", [["append", "x@rc", 4]], [["append", "x@rc", 4]])
+    run.checks = []
+    cells = run.cells("transactions are isolated")
+    assert cells["pause"].thin == "only 2 writes, no writing transaction at serializable committed"
+    assert cells["no fault"].thin == "only 2 writes"
+
+
+def test_missing_elements_are_not_outranked_by_a_run_without_dequeues():
+    doubt = RunGuarantees(tests=[GuaranteeTest(guarantee=WRITES, faults="crash", reason=ALL_DELIVERED.name)])
+    cell = cell_of(table_of(held(by_name={"dequeue": 0}), doubt), "crash")
+    assert (cell.state, cell.reason) == ("unknown", ALL_DELIVERED.explain())
+    cell = cell_of(table_of(doubt, held(by_name={"dequeue": 1})), "crash")
+    assert cell.state == "held" and "1 other run lacked elements" in cell.rests_on
+
+
+def test_the_markdown_marks_thin_evidence_and_names_what_never_occurred():
+    markdown = JobSummary(
+        "title", consistency=[table_of(held(by_name={"dequeue": 0, counts.TAKEOVERS: 0}))]
+    ).as_markdown("done")
+    assert "held (thin)" in markdown and "never occurred: all guarantees: no other replica took over." in markdown
+    assert "thin" not in JobSummary("title", consistency=[table_of(held())]).as_markdown("done")
