@@ -20,7 +20,14 @@ from rashomon.harness.database_url import DatabaseUrl, parse_url
 from rashomon.harness.history.events import SERVER_ROLE
 from rashomon.harness.history.sql_levels import PRIMARY, STANDBY, level_of_key, level_on_standby
 from rashomon.systems.sql_products import promises_of
-from rashomon.systems.sql_statements import definitions, parse_value, statements_of, table_names
+from rashomon.systems.sql_statements import (
+    definitions,
+    joint_read,
+    parse_value,
+    reads_together,
+    statements_of,
+    table_names,
+)
 
 TABLES = table_names(f"rashomon_{secrets.token_hex(4)}")
 """One process has all clients of a cluster. Its tables have their own names, because a database may outlive the cluster."""
@@ -133,6 +140,12 @@ class SqlSession(ABC):
         remaining = iter(steps)
         first = list(itertools.islice(remaining, 1))
         level = next((level_of_key(key or "") for _, key, _ in first), "") or self.options["isolation"]
+        reads = []
+        # An iterator gets each step from a program, only after the previous step has been executed.
+        if first and reads_together(first[0]) and not isinstance(steps, Iterator):
+            while first and first[0][0] == "r":
+                reads += first
+                first = list(itertools.islice(remaining, 1))
         pause_seconds = random.choice((0, self.options["pause_ms"] / 1000))
         # A role can change while the connection lasts, and MySQL's `read_only` does not stop root from writing.
         self._role_in_transaction = self.role() if self.options["has_standbys"] else ""
@@ -140,8 +153,8 @@ class SqlSession(ABC):
         is_committing = False
         try:
             self.begin(level_on_standby(level) if is_standby else level)
-            done = []
-            for position, step in enumerate(itertools.chain(first, remaining)):
+            done = self._read_together(reads) if reads else []
+            for position, step in enumerate(itertools.chain(first, remaining), len(reads)):
                 if is_standby and step[0] not in ("r", "find"):  # TiDB rejects `START TRANSACTION READ ONLY`
                     raise Rejected(_READ_ONLY_TRANSACTION, "a standby is read-only")
                 done.append([step[0], step[1], self._perform(position, step)])
@@ -164,13 +177,18 @@ class SqlSession(ABC):
         self._role_in_transaction = ""
         return {SERVER_ROLE: role} if role else {}
 
+    def _read_together(self, reads: Sequence[Sequence[Any]]) -> list[list[Any]]:
+        rows = self.execute(joint_read(self.scheme, TABLES, self.options, reads)).rows
+        return [
+            ["r", key, _value_in([text for number, text in rows if number == position])]
+            for position, (_, key, _) in enumerate(reads)
+        ]
+
     def _perform(self, position: int, step: Sequence[Any]) -> Any:
         statement, *fallback = statements_of(self.scheme, TABLES, self.options, position, step)
         response = self.execute(statement)
         if step[0] == "r":
-            if len(response.rows) > 1:  # as a value, this is an anomaly that the checker reports
-                return [element for (text,) in response.rows for element in _as_list(parse_value(text))]
-            return parse_value(response.rows[0][0]) if response.rows else None
+            return _value_in([text for (text,) in response.rows])
         if step[0] == "find":
             return sorted(key for (key,) in response.rows)
         if step[0] == "delete":
@@ -243,6 +261,13 @@ class SqlSession(ABC):
         finally:
             self.execute("ROLLBACK")
         return True
+
+
+def _value_in(texts: Sequence[str]) -> Any:
+    """Return the value in the rows of one key. As a value, several rows are an anomaly that the checker reports."""
+    if len(texts) > 1:
+        return [element for text in texts for element in _as_list(parse_value(text))]
+    return parse_value(texts[0]) if texts else None
 
 
 def _as_list(value: Any) -> list[Any]:

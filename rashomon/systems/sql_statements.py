@@ -1,4 +1,4 @@
-"""The SQL for each step of a transaction. It depends only on the step and the options, so a proof can show it later.
+"""The SQL for each step of a transaction. It depends only on the steps and the options, so a proof can show it later.
 
 A row has its key twice, in the primary key `id` and in the indexed column `sk`. `val` is a value as JSON, or a list with a
 comma before each element, since the JSON functions differ between products.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import Mapping, Sequence
+from itertools import takewhile
 from typing import Any
 
 from rashomon.harness.history.sql_levels import level_of_key
@@ -57,6 +58,23 @@ def statements_of(
     return [f"{insert} {on_conflict} val = {new_value}"]
 
 
+def reads_together(first_step: Sequence[Any]) -> bool:
+    """Return whether one statement gets all the keys that a transaction reads before its first write.
+
+    Half of the workload's transactions do that, because a sharded database may lack a snapshot even within a statement.
+    """
+    f, key, _ = first_step
+    return f == "r" and bool(level_of_key(key)) and zlib.crc32(key.encode()) >> 16 & 1 == 1
+
+
+def joint_read(scheme: str, tables: Sequence[str], options: Mapping[str, Any], reads: Sequence[Sequence[Any]]) -> str:
+    """Return one statement for several reads. Each row has the position of its read, and the value."""
+    selects = (statements_of(scheme, tables, options, position, read)[0] for position, read in enumerate(reads))
+    return " UNION ALL ".join(
+        f"SELECT {position}, {select.removeprefix('SELECT ')}" for position, select in enumerate(selects)
+    )
+
+
 def script_of(scheme: str, options: Mapping[str, Any], transaction: Mapping[str, Any]) -> list[str]:
     """Return the lines that show an operation of a finding. The tables lack the random part of their names."""
     steps = transaction["value"]
@@ -64,8 +82,12 @@ def script_of(scheme: str, options: Mapping[str, Any], transaction: Mapping[str,
     lines = [f"BEGIN ISOLATION LEVEL {level};"]
     if scheme == "mysql":
         lines = [f"SET SESSION TRANSACTION ISOLATION LEVEL {level};", "START TRANSACTION;"]
-    for position, step in enumerate(steps):
-        statement, *fallback = statements_of(scheme, table_names("rashomon"), options, position, step)
+    tables = table_names("rashomon")
+    reads = list(takewhile(lambda step: step[0] == "r", steps)) if reads_together(steps[0]) else []
+    if reads:
+        lines.append(f"{joint_read(scheme, tables, options, reads)};")
+    for position, step in enumerate(steps[len(reads) :], len(reads)):
+        statement, *fallback = statements_of(scheme, tables, options, position, step)
         lines += [f"{statement};", *(f"{insert};  -- if no row was updated" for insert in fallback)]
     return [*lines, "-- rolled back" if transaction["type"] == "fail" else "COMMIT;"]
 

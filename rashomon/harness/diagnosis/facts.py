@@ -86,7 +86,8 @@ def _is_change(operation: _Operation) -> bool:
     steps: Any = operation.get("value")
     if is_transaction(steps):
         return any(step[0] != "r" for step in steps)
-    return operation.get("f") == DELETE or (steps is not None and str(operation.get("f")) not in READING)
+    f = str(operation.get("f"))
+    return f in OVERWRITES or (steps is not None and f not in READING)
 
 
 def _shows(read: _Operation, change: _Operation) -> bool:

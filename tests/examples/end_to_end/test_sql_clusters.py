@@ -206,3 +206,24 @@ def test_mariadb_gets_tls_by_default_and_its_steps_do_not_get_the_password(trial
     ]
     code, output = init(trial, "app:hunter2@tcp(localhost:3307)/shop?parseTime=true", lines)
     assert code == 0 and "MariaDB listens on port 3307" in output and "clean stop" in output, output
+
+
+@pytest.mark.parametrize("product", ["postgresql", "mysql"])
+def test_a_correct_server_passes_with_several_reads_in_one_statement(trial, product):
+    if product == "mysql":
+        pytest.importorskip("pymysql")
+        if not shutil.which("mariadbd"):
+            pytest.skip("needs MariaDB")
+        options = "--no-defaults --user=root --datadir=$PWD/data --innodb-log-file-size=8M"
+        server = f"mariadbd {options} --socket=s --port=3307 --skip-grant-tables --general-log-file=/dev/stderr --general-log"
+        lines = [f"mariadb-install-db {options} --skip-test-db", {"run": server, "ports": [3307]}]
+        url, levels = "mysql://root@localhost:3307/shop", {"serializable": "serializable"}
+    else:
+        lines = [*LINES[:2], {**LINES[2], "run": f"{LINES[2]['run']} -c log_statement=all"}]
+        url, levels = URL, LEVELS
+    (trial.place / "store.yaml").write_text(json.dumps({"start": lines, "sql": {"url": url}, "levels": levels}))
+    campaign = {"systems": "store.yaml", "duration_seconds": 3, "faults": ["none"], "clients": {"rate_per_second": 40}}
+    (trial.place / "short.yaml").write_text(json.dumps(campaign))
+    code, output = trial.run("run", "short.yaml")
+    assert code == 0, output
+    assert any("UNION ALL SELECT 1, val" in log.read_text() for log in trial.place.rglob("n1.log"))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sqlite3
 
 import pytest
 
@@ -16,8 +17,8 @@ from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.workloads import make_workload
 from rashomon.node.protocol import Outcome
 from rashomon.systems.sql_products import promises_of
-from rashomon.systems.sql_session import Rejected, RolledBack, SqlSession, StatementResult
-from rashomon.systems.sql_statements import statements_of
+from rashomon.systems.sql_session import TABLES, Rejected, RolledBack, SqlSession, StatementResult
+from rashomon.systems.sql_statements import definitions, script_of, statements_of
 from tests.harness.explore.test_real_search import has_strace, search_of  # noqa: F401
 from tests.support.http_service import exchange
 from tests.support.sql_histories import LEVELS
@@ -94,6 +95,60 @@ def test_an_outcome_has_the_role_that_the_server_has_reported(read_only, has_sta
     outcome = OperationFormat("", "").outcome(operation, exchange(session, operation))
     assert (outcome.result, getattr(outcome, "server_role", None)) == (operation["value"], role)
     assert exchange(session, {"role": True}).keys() == {"ok"}
+
+
+class SqliteSession(ScriptedSession):
+    """Executes the statements, and has a list with its own number at each of `KEYS`, except for the last key."""
+
+    KEYS = tuple(f"k{number}@rr" for number in range(8))
+
+    def __init__(self, database):
+        super().__init__()
+        self.options |= {"has_standbys": False, "tables": len(TABLES), "lookup": "mixed"}
+        self._database = database
+        for statement in definitions("postgresql", TABLES):
+            self.execute(statement)
+        self.transaction([["append", key, number] for number, key in enumerate(self.KEYS[:-1])])
+        self.sent = []
+
+    def execute(self, statement):
+        self.sent.append(statement)
+        return StatementResult(1, [] if statement == "COMMIT" else self._database.execute(statement).fetchall())
+
+
+@pytest.fixture
+def sqlite_session():
+    database = sqlite3.connect(":memory:")
+    yield SqliteSession(database)
+    database.close()
+
+
+def reads_from_each_key():
+    keys = SqliteSession.KEYS
+    return [[["r", key, None] for key in (first, *keys)] for first in keys]
+
+
+def test_some_transactions_read_several_keys_in_one_statement(sqlite_session):
+    for reads in reads_from_each_key():
+        done = sqlite_session.transaction(reads)
+        assert [value for _, _, value in done[1:]] == [[0], [1], [2], [3], [4], [5], [6], None]
+    selects = [statement for statement in sqlite_session.sent if statement.startswith("SELECT")]
+    assert {statement.count("@rr") for statement in selects} == {1, 9}
+
+
+def test_a_proof_shows_the_statements_that_were_sent(sqlite_session):
+    for reads in reads_from_each_key():
+        steps = [*reads, ["append", "k0@rr", 9], ["r", "k0@rr", None]]
+        sqlite_session.sent = []
+        sqlite_session.transaction(steps)
+        sent = [statement.replace(TABLES[0].removesuffix("_0"), "rashomon") + ";" for statement in sqlite_session.sent]
+        assert script_of("postgresql", sqlite_session.options, {"value": steps, "type": "ok"})[1:] == sent[1:]
+
+
+def test_a_program_gets_each_read_executed_before_it_sends_the_next_step(sqlite_session):
+    for reads in reads_from_each_key():
+        sqlite_session.transaction(iter(reads))
+    assert not any("UNION" in statement for statement in sqlite_session.sent)
 
 
 def test_no_write_is_sent_to_a_standby():

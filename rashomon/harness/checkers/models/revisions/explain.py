@@ -142,14 +142,8 @@ def _unwritten_value(violation: Violation) -> Explanation | None:
         writers = [other for other in violation.history if _may_put(other, key) and written(other) == canonical(value)]
         seen = f"{_describe(operation, key)} {during(operation)}."
         if not writers:
-            for attempt in (*violation.failed, *violation.history):
-                is_put = attempt.f in ("put", "txn") and attempt.key == key
-                if is_put and written(attempt) == canonical(value) and not precedes(operation, attempt):
-                    headline = f"A read returned a value whose write had {failed_or_rejected(attempt)}."
-                    return Explanation("failed write seen", failed_write_seen(headline, attempt, seen), (attempt,))
-            return Explanation(
-                "value from nowhere", format_finding("A read returned a value that was never written.", seen)
-            )
+            unwritten = Explanation("value from nowhere", format_finding(_DISAGREEMENTS["value from nowhere"], seen))
+            return _failed_write_seen(violation, operation, key, canonical(value)) or unwritten
         first = min(writers, key=lambda other: other.began)
         if precedes(operation, first):
             began = f"{who(first)} did not begin to put {single_line(key)} = {show(value)}{via(first)} until {called(first)}."
@@ -162,6 +156,17 @@ def _unwritten_value(violation: Violation) -> Explanation | None:
                 format_finding(headline, *in_order((first, fact(first, _describe)), (operation, seen))),
                 (first,),
             )
+    return None
+
+
+def _failed_write_seen(violation: Violation, read: HistoryOperation, key: str, value: Hashable) -> Explanation | None:
+    """Explain a value that no operation can have put, if a failed or rejected operation tried to put it."""
+    for attempt in (*violation.failed, *violation.history):
+        is_put = attempt.f in ("put", "txn") and attempt.key == key
+        if is_put and written(attempt) == value and not precedes(read, attempt):
+            headline = f"A read returned a value whose write had {failed_or_rejected(attempt)}."
+            sentence = failed_write_seen(headline, attempt, f"{_describe(read, key)} {during(read)}.")
+            return Explanation("failed write seen", sentence, (attempt,))
     return None
 
 
@@ -181,6 +186,10 @@ def _disagreement(violation: Violation) -> Explanation | None:
         if _agree(first, second, key, len(others)):
             continue
         anomaly = _anomaly(violation, key, first, second)
+        if anomaly == "value from nowhere" and (
+            failed := _failed_write_seen(violation, second, key, _seen(second, key)[0])
+        ):
+            return failed
         headline = _DISAGREEMENTS[anomaly]
         facts = [
             (operation, f"{_describe(operation, key if operation in pair else None)} {during(operation)}.")
