@@ -64,6 +64,8 @@ def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterat
     yield SectionPart("Version", f"`{stored.name or setup.name}`, {stored.version or 'version not stored'}")
     if stored.description and not setup.is_builtin:
         yield SectionPart("Set-up", f"`{setup.file_name}`, as stored with the run", stored.description.splitlines())
+        if stored.start_lines:
+            yield SectionPart("Start lines", "the same `start`, for a shell", stored.start_lines.splitlines())
     steps = [f"{number}. {step}" for number, step in enumerate(finding.steps, 1)]
     yield SectionPart("Steps", " ".join(finding.crash_points), [step.replace("`", "") for step in steps])
     if finding.expected:

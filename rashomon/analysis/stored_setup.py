@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -31,6 +32,8 @@ class StoredSetup(NamedTuple):
     version: str = ""
     description: str = ""
     """The whole description as YAML, without comments and secrets."""
+    start_lines: str = ""
+    """The description's `start` as a shell script."""
     product: str = ""
     """The line of the `version` command alone."""
 
@@ -45,11 +48,22 @@ def read_setup(result: RunResult, file_name: str, secrets: Secrets) -> StoredSet
     versions = result.versions
     product = versions.get(PRODUCT, "")
     others = [label + versions[name] for name, label in _LABEL_BY_VERSION.items() if name in versions]
-    description = ""
-    with suppress(OSError, ValueError, yaml.YAMLError):
-        description = shown_yaml((result.directory / "system" / file_name).read_text("utf-8"), secrets)
     name = name_with_options(result.system.name, result.system.options)
-    return StoredSetup(name, "; ".join(filter(None, [product, *others])), description, product)
+    setup = StoredSetup(name, "; ".join(filter(None, [product, *others])), product=product)
+    with suppress(Exception):  # the files of a run may contain anything
+        description = shown_yaml((result.directory / "system" / file_name).read_text("utf-8"), secrets)
+        lines = yaml.safe_load(description).get("start", ())
+        return setup._replace(description=description, start_lines="\n".join(map(_as_typed, lines)))
+    return setup
+
+
+def _as_typed(line: str | Mapping[str, Any]) -> str:
+    """Return a start line as it is typed in a shell, where a server has to run in the background."""
+    if isinstance(line, str):
+        return line
+    command = line["run"].rstrip()
+    is_foreground = (line.get("ports") or line.get("starts")) and not (line.get("background") or command.endswith("&"))
+    return f"{command} &" if is_foreground else command
 
 
 def shown_yaml(text: str, secrets: Secrets) -> str:

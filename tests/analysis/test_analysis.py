@@ -83,6 +83,11 @@ def test_both_files_show_every_key_of_the_stored_description(staged, tmp_path):
     assert f'<pre tabindex="0">{block}</pre>' in html.unescape(analysis_page(staged.analyze()))
 
 
+def test_the_start_lines_put_a_server_into_the_background(staged):
+    staged.add_stale_read()
+    assert "--tuning tuning.conf --admin-password *** &\n" in markdown_of(staged)
+
+
 def test_a_finding_keeps_the_version_and_the_description_of_its_run(staged, tmp_path):
     staged.add_stale_read()
     edit_description(tmp_path, "Store 1.2.3", "Store 1.3.0")
