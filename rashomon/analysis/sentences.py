@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -92,6 +93,11 @@ def _describe_search(analysis: Analysis) -> Iterator[str]:
     names = [f"`{system.setup.name}`" for system in analysis.systems]
     effort = f"{counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} minutes"
     yield f"Rashomon tested {join_names(names) or 'nothing'} in {effort}."
+    counts = [result.counts for system in analysis.systems for result in system.results if result.counts]
+    injected = Counter(fault.kind for own in counts for fault in own.faults if fault.had_effect)
+    if amounts := [f"{faults_in_plural(kind)} ({injected[kind]:,})" for kind in in_order(injected)]:
+        subject = "It" if len(counts) == len(state.runs) else f"In {len(counts):,} of these runs, it"
+        yield f"{subject} injected {join_names(amounts)}."
     tables = analysis.matrix.tables
     required = [
         row.guarantee for table in tables for row in table.rows if all(cell.state != "measured" for cell in row.cells)

@@ -25,7 +25,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.job_summary import JobSummary
 from rashomon.harness.run_result import RunResult
 from rashomon.home.app import make_home_app
-from tests.support.search_runs import capable_machine  # noqa: F401
+from tests.support.search_runs import capable_machine, damage  # noqa: F401
 from tests.support.staged_search import MARKUP, SECRETS, StagedSearch
 
 pytestmark = pytest.mark.slow
@@ -96,6 +96,24 @@ def test_a_finding_keeps_the_version_and_the_description_of_its_run(staged, tmp_
     assert "Store 1.2.3 build 7" in ticket and "echo Store 1.2.3" in ticket and "1.3.0" not in ticket
     before, _, after = text_of(analysis_page(staged.analyze())).partition("The description at that time")
     assert "Version: Store 1.3.0" in before and after.index("echo Store 1.2.3") < after.index("echo Store 1.3.0")
+
+
+@pytest.mark.parametrize(("uncounted_runs", "subject"), [(0, "It"), (1, "In 1 of these runs, it")])
+def test_only_faults_with_a_counted_effect_were_injected(staged, uncounted_runs, subject):
+    """The cells of these runs have a result under crashes."""
+    path = staged.add_valid_run() / "results.json"
+    faults = [{"number": 1, "kind": "network", "had_effect": True}, {"number": 2, "kind": "pause", "had_effect": False}]
+    path.write_text(json.dumps({**json.loads(path.read_text()), "counts": {"faults": faults}}))
+    for _ in range(uncounted_runs):
+        staged.add_valid_run()
+    assert f" {subject} injected network faults (1). " in str(opening_paragraphs(staged.analyze())[0])
+
+
+def test_the_damage_of_a_loss_is_the_count_of_its_run(staged):
+    path = staged.add_stale_read() / "results.json"
+    path.write_text(json.dumps({**json.loads(path.read_text()), "gone": "at least 6 acknowledged appends were lost"}))
+    staged.search.state.findings[0].sightings[:] = [damage("lost write", "crash")]
+    assert staged.analyze().findings[0].damage == "In one run, at least 6 acknowledged appends were lost."
 
 
 def test_a_run_without_a_stored_version_gets_none(staged):
