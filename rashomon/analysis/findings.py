@@ -15,7 +15,7 @@ from rashomon.harness.checkers import guarantees
 from rashomon.harness.checkers.result import ReplicaExit
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
-from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START, NOT_RECEIVED
+from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
 from rashomon.harness.diagnosis.fault_kinds import CRASH, PAUSE, POWER_LOSS, kind_of_injection
 from rashomon.harness.diagnosis.log_lines import read_log_lines
 from rashomon.harness.explore.real.candidates import smaller_versions
@@ -23,7 +23,7 @@ from rashomon.harness.explore.real.sightings import rank_of
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.values import plain_text
-from rashomon.harness.report.headline import headline_of_finding, read_causes
+from rashomon.harness.report.headline import headline_of_finding, read_shown_findings
 from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page import FindingMessages, finding_messages, read_flows
 from rashomon.harness.report.pictures.finding import FindingView
@@ -195,20 +195,17 @@ def _with_proof(finding: AnalyzedFinding, run: RunDirectory, number: int) -> Ana
     if saved.is_final or (saved.isolation and saved.sentence in sentences):  # the search has not stored their index
         number = sentences.index(saved.sentence)
     operations = read_operations(run.events) if len(run.events) <= _MAX_EVENTS_FOR_CONTEXT else []
-    causes = read_causes(run, operations, numbers=[number])
-    (view,) = causes.findings
-    explanation = result.findings[number].explanation
+    shown = read_shown_findings(run, operations, numbers=[number])
+    (view,) = shown.findings
     is_loss = saved.guarantee == guarantees.WRITES_KEPT and not saved.is_final
-    if is_loss and explanation and explanation.cause_kind == NOT_RECEIVED:
-        view = replace(view, cause="")  # it explains only the first read that missed the write
-    finding = replace(finding, headline=headline_of_finding(view, causes).text)
+    finding = replace(finding, headline=headline_of_finding(view, shown).text)
     if crash := result.findings[number].replica_exit:
         view = _show_crash(finding, view, run, crash)
     finding.observed = [view.lines.headline, *view.lines.details]
-    finding.pattern = result.nemesis if causes.faults else ""
+    finding.pattern = result.nemesis if shown.faults else ""
     finding.damage = f"In one run, {result.gone}." if is_loss and result.gone else ""
-    finding.steps = [_describe_start(saved, run), *_describe_faults(causes.faults, view.ended)]
-    messages = finding_messages(run, causes, read_log_lines(run.path, causes.faults))[number]
+    finding.steps = [_describe_start(saved, run), *_describe_faults(shown.faults, view.ended)]
+    messages = finding_messages(run, shown, read_log_lines(run.path, shown.faults))[number]
     finding.proof = RunExcerpt(result, view, messages, read_flows(run))
     return finding
 

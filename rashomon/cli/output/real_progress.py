@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,8 +16,7 @@ from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_K
 from rashomon.harness.checkers.result import CheckResult, MessageExplanation
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.diagnosis.explanation.path_cause import NOT_RECEIVED
-from rashomon.harness.diagnosis.finding_order import worst_first
+from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.findings import damage_of
@@ -25,12 +25,12 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import describe_request, name_of
-from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.report.run_directory import read_results, read_run_directory
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import counted, join_names
 
 
-class Diagnosis(NamedTuple):
+class FindingTitle(NamedTuple):
     """The parts of a finding's title that do not vary between its repeats, as the names of replicas do."""
 
     anomalies: frozenset[str]
@@ -38,13 +38,18 @@ class Diagnosis(NamedTuple):
 
 
 def result_of(finding: RealFinding) -> RunResult:
-    return read_results(Path(finding.folder), [])
+    directory = Path(finding.folder)
+    result = read_results(directory, [])
+    if not all(found.diagnosis for found in result.findings):  # the run is of an earlier version
+        with suppress(BadInput):
+            return read_run_directory(directory).results
+    return result
 
 
-def diagnosis_of(finding: RealFinding, result: RunResult) -> Diagnosis:
+def title_of(finding: RealFinding, result: RunResult) -> FindingTitle:
     guarantees = result.guarantees
     causes = [damage.cause for damage in guarantees.damage if damage.finding == finding.proof] if guarantees else []
-    return Diagnosis(frozenset(finding.anomalies), causes[0] if causes else "")
+    return FindingTitle(frozenset(finding.anomalies), causes[0] if causes else "")
 
 
 def describe_failures(count: int) -> str:
@@ -81,9 +86,9 @@ def print_acceptance(out: Console, outcome: RunOutcome) -> None:
 
 
 def print_outcome(
-    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, printed: dict[int, Diagnosis]
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, printed: dict[int, FindingTitle]
 ) -> None:
-    """Print the verdict of the latest run and its findings. Keep the latest diagnosis of each finding in `printed`."""
+    """Print the verdict of the latest run and its findings. Keep the latest title of each finding in `printed`."""
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
     if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
@@ -109,16 +114,16 @@ def print_outcome(
 
 
 def _print_findings_of_run(
-    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, printed: dict[int, Diagnosis]
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, printed: dict[int, FindingTitle]
 ) -> None:
     has_stopped_waiting = any(not damage.is_confirmed for damage in damage_of(trial, outcome))
     for number in state.runs[-1].findings:
         finding = state.findings[number]
         result = result_of(finding)
-        diagnosis = diagnosis_of(finding, result)
+        title = title_of(finding, result)
         is_new = number not in printed
-        has_changed = not is_new and diagnosis != printed[number]
-        printed[number] = diagnosis
+        has_changed = not is_new and title != printed[number]
+        printed[number] = title
         if is_new or has_changed:
             label = f"[bold red]finding {number + 1}[/]{' is now' if has_changed else ''}"
             print_indented(out, f"    {label}: {escape(describe_finding(finding, result))}", "        ")
@@ -132,12 +137,7 @@ def _print_findings_of_run(
 
 def describe_finding(finding: RealFinding, result: RunResult) -> str:
     """Return the anomalies of a finding and their cause, as the result of the finding's run shows it."""
-    explanation = _explanation_of(finding, result)
-    cause = explanation.cause if explanation else ""
-    if not cause and worst_first(result)[:1] in ([], [finding.proof]):  # the headline is about the worst finding
-        cause = result.headline_detail
-    if explanation and explanation.cause_kind == NOT_RECEIVED and finding.guarantee == WRITES_KEPT:
-        cause = ""  # it explains only the first read that missed the write
+    cause = result.findings[finding.proof].cause if finding.proof < len(result.findings) else ""
     shown = {damage.anomaly for damage in result.guarantees.damage} if result.guarantees else set()
     own = [name for name in finding.anomalies if name in shown] or finding.anomalies
     others = ", ".join(name for name in finding.anomalies if name not in own)

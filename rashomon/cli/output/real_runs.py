@@ -14,12 +14,12 @@ from rashomon.cli.case import RunProgress
 from rashomon.cli.output.real_findings import FindingPrinter, describe_trial
 from rashomon.cli.output.real_progress import (
     describe_new_plan,
-    diagnosis_of,
     print_acceptance,
     print_early_violation,
     print_estimate,
     print_outcome,
     result_of,
+    title_of,
 )
 from rashomon.cli.output.terminal import LiveDisplay, print_indented
 from rashomon.harness.checkers.result import CheckResult
@@ -53,7 +53,7 @@ class SearchPrinter:
         self._interrupt = interrupt
         self._has_printed_finding = False
         self._diagnosis_by_number = {
-            number: diagnosis_of(finding, result_of(finding)) for number, finding in enumerate(search.state.findings)
+            number: title_of(finding, result_of(finding)) for number, finding in enumerate(search.state.findings)
         }
 
     def notice(self, text: str) -> None:

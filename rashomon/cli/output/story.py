@@ -92,8 +92,8 @@ def print_path(out: Console, finding: Finding, indent: str, after: str) -> None:
     """Print the path of a finding's value in place of its proof. `after` is the headline that the caller has printed."""
     assert finding.explanation is not None
     lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
-    if not (finding.explanation.cause and after.endswith(finding.explanation.cause)):
-        headline = finding.explanation.cause or lines.headline
+    if not (finding.cause and after.endswith(finding.cause)):
+        headline = finding.cause or lines.headline
         print_finding(
             out, f"[red]{escape(lines.label)}[/]", lines._replace(headline=headline, details=()), indent, after
         )

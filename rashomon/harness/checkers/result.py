@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal
 
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
+from rashomon.harness.checkers.diagnosis import Diagnosis
 from rashomon.harness.checkers.text.describe import round_times
 from rashomon.harness.checkers.text.finding_text import render_bars
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
@@ -25,6 +26,15 @@ For example, a later read could find a write that appears to be lost.
 LAST_OUTPUT = "; last output: "
 """Separates the exit status from the quoted log where a history describes an exit. This is a file format."""
 
+_STORED_IF_SET = (
+    "omission",
+    "replica_exit",
+    "other_key",
+    "ignores_expected_value",
+    "explanation",
+    "crash",
+    "diagnosis",
+)
 _RANK: dict[Verdict, int] = {"valid": 0, "unknown": 1, "violation": 2}
 
 
@@ -109,7 +119,7 @@ class MessageExplanation:
     lines: list[str]
     """The messages, the finding's operations and the faults between them as text, in time order. Only for programs."""
     cause: str = ""
-    """The end of the finding's headline, such as `n3 answered from its own copy`. Empty if the path shows no cause."""
+    """The cause that the path shows, such as `n3 answered from its own copy`, or empty. Reports use `Finding.diagnosis`."""
     facts: list[str] = field(default_factory=list)
     """Up to four lines about the path of the value."""
     responses: list[str] = field(default_factory=list)
@@ -119,7 +129,9 @@ class MessageExplanation:
     addresses: dict[str, str] = field(default_factory=dict)
     """The name of the replica or service at each IP address."""
     cause_kind: str = field(default="", kw_only=True)
-    """A name that is the same for all causes with one mechanism, such as `restart`. Empty if `cause` leaves that open."""
+    """The kind of `cause`, as in `Cause.kind`."""
+    cause_replicas: list[str] = field(default_factory=list, kw_only=True)
+    """The replicas that `cause` concerns, as in `Cause.replicas`."""
 
     @property
     def replaces_proof(self) -> bool:
@@ -214,6 +226,8 @@ class Finding:
     """The messages that explain the finding. It is stored only if it is set."""
     crash: CrashEvidence | None = field(default=None, repr=False, compare=False, kw_only=True)
     """What the kills before the finding left on disk. It is stored only if it is set."""
+    diagnosis: Diagnosis | None = field(default=None, repr=False, compare=False, kw_only=True)
+    """The guarantee that the finding violates, its faults and its cause. Only the findings of a run have it."""
     maelstrom_gap: MaelstromGap | None = field(default=None, repr=False, compare=False, kw_only=True)
     """Why Maelstrom would let this violation pass, or None if it would not. This field is not stored in `results.json`."""
     caused_by: str = field(default="", repr=False, compare=False, kw_only=True)
@@ -225,6 +239,11 @@ class Finding:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence))
+
+    @property
+    def cause(self) -> str:
+        """The cause that the run shows, such as `n2 took over without it`. Empty if it shows none."""
+        return self.diagnosis.cause.phrase if self.diagnosis and self.diagnosis.cause else ""
 
 
 def identity_of(finding: Finding) -> tuple[object, ...]:
@@ -339,7 +358,7 @@ class CheckResult:
         for finding in (*result["findings"], *result["allowed"]):
             del finding["suggests_initial_value"], finding["maelstrom_gap"], finding["caused_by"], finding["assertion"]
             del finding["rules_out"]
-            for optional in ("omission", "replica_exit", "other_key", "ignores_expected_value", "explanation", "crash"):
+            for optional in _STORED_IF_SET:
                 if finding[optional] in (None, False):
                     del finding[optional]
         if self.linearization is not None:

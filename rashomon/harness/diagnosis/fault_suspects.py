@@ -15,7 +15,7 @@ from rashomon.harness.diagnosis.fault_kinds import NETWORK, PAUSE, kind_of_injec
 from rashomon.harness.diagnosis.fault_timeline import cutting_off
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import AFTEREFFECT_NS, RecordedInjection
-from rashomon.harness.history.functions import DELETE, READS
+from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation, pair_events
 
 Faults = Sequence[RecordedInjection]
@@ -40,7 +40,7 @@ class FaultSuspects:
             faults = [fault for fault in faults if not _keeps_state(fault)] or faults
         if finding not in self._losses or (change := self._lost_change(finding)) is None:
             return faults
-        seen_ns = self._last_seen_ns(change)
+        seen_ns = max((read.call_ns for read in self.reads_of_change(finding)), default=0)
         early = [fault for fault in _not_over_by(faults, change.call_ns) if fault.begun_at <= _settled_ns(change)]
         failovers = self._partitions_of(change, faults)
         if cause == TOO_FEW_COPIES:
@@ -67,16 +67,13 @@ class FaultSuspects:
         return list(filter(None, map(self._lost_change, self._losses)))
 
     def _lost_change(self, finding: Finding) -> HistoryOperation | None:
-        proof = (self._operation_by_index.get(operation.get("index", -1)) for operation in finding.operations)
-        changes = [operation for operation in proof if operation and operation.f not in READS]
-        if changes and changes[-1].f == DELETE:
-            return changes[-1]
-        missed = self._values.missed_write(finding, self._operation_by_index)
-        return missed.write if missed else None
+        return self._operation_by_index.get(finding.omission.update) if finding.omission else None
 
-    def _last_seen_ns(self, change: HistoryOperation) -> float:
-        tracer = self._values.tracer_of(change)
-        return max((read.call_ns for read in self._values.reads_of(tracer, math.inf)), default=0) if tracer else 0
+    def reads_of_change(self, finding: Finding) -> list[HistoryOperation]:
+        """Return the operations that showed the change which a finding has missed, if its value identifies it."""
+        change = self._lost_change(finding)
+        tracer = self._values.tracer_of(change) if change else None
+        return self._values.reads_of(tracer, math.inf) if tracer else []
 
     def _last_progress_ns(self, stall_ns: float) -> float:
         """Return the last time before a stall at which both reads and writes succeeded."""
@@ -88,7 +85,7 @@ class FaultSuspects:
         return WrittenValues(pair_events(self._history).operations, ())
 
     @cached_property
-    def _operation_by_index(self) -> dict[int, HistoryOperation]:
+    def _operation_by_index(self) -> dict[int | None, HistoryOperation]:
         return {operation.index: operation for operation in self._values.operations}
 
 

@@ -118,9 +118,14 @@ def has_no_majority(replica: str, partition: RecordedInjection, replicas: Iterab
 
     Being a target of the partition is not enough. In a ring partition, every replica is a target but still reaches a majority.
     """
-    ends = [set(link.split("->")) - {CLIENT} for link in partition.links]
-    lost = {end for link in ends if replica in link for end in link} - {replica}
-    return 0 < len(set(replicas).union(*ends)) <= 2 * len(lost)
+    ends = {end for link in partition.links for end in link.split("->")} - {CLIENT}
+    return 0 < len(ends.union(replicas)) <= 2 * len(cut_off_peers(replica, partition))
+
+
+def cut_off_peers(replica: str, partition: RecordedInjection) -> set[str]:
+    """Return the replicas whose link with a replica is cut in either direction."""
+    links = (link.split("->") for link in partition.links)
+    return {end for link in links if replica in link for end in link} - {replica, CLIENT}
 
 
 def cutting_off(

@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import Stop
-from rashomon.harness.diagnosis.fault_timeline import RoleInterval, cutting_off, replica_order
+from rashomon.harness.diagnosis.fault_timeline import (
+    RoleInterval,
+    cut_off_peers,
+    cutting_off,
+    has_no_majority,
+    read_roles,
+    replica_order,
+)
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.events import Event, last_time
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.functions import UPDATES
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.text import join_names
 
 _SAMPLING_NS = 600_000_000
@@ -25,12 +37,29 @@ class Takeover(NamedTuple):
         return self.noticed_ns - _SAMPLING_NS
 
 
+class Outage(NamedTuple):
+    """A fault that kept a running replica from the majority."""
+
+    phrase: str
+    """A phrase such as `was cut off`."""
+    began_ns: int
+    ended_ns: float
+    unreachable: set[str]
+    """The replicas whose link with this replica was cut in either direction."""
+
+
 class Timeline:
     def __init__(self, roles: Sequence[RoleInterval], faults: Sequence[RecordedInjection]) -> None:
         self.roles = roles
         self.has_roles = any(role.is_leader for role in roles)
         self._faults = [fault for fault in faults if fault.applied_at is not None and not fault.had_no_effect]
         self.stops = self._find_stops()
+
+    @classmethod
+    def read(
+        cls, statuses: Sequence[dict[str, Any]], faults: Sequence[RecordedInjection], history: Sequence[Event]
+    ) -> Timeline:
+        return cls(read_roles(statuses, last_time([*history[-1:], *statuses]), faults), faults)
 
     def leaders(self, time_ns: float) -> set[str]:
         """Return the replicas that reported themselves as leaders at a time."""
@@ -75,6 +104,52 @@ class Timeline:
                 leaders.discard(role.replica)
         return takeovers
 
+    def has_replaced_leader(self, replica: str, first_ns: int, last_ns: int) -> bool:
+        """Return whether another replica had led by the first time, and this replica led only at the last time.
+
+        Several leaders without terms may each lead a different shard, so none of them is known to have replaced another.
+        """
+        leading = [role for role in self.roles if role.is_leader]
+        for time_ns in (first_ns, last_ns):
+            if len({role.replica for role in leading if not role.term and role.began <= time_ns <= role.ended}) > 1:
+                return False
+        had_leader = any(role.began <= first_ns for role in leading)
+        return had_leader and replica in self.leaders(last_ns) - self.leaders(first_ns)
+
+    def was_replaced(self, replica: str, first_ns: int, last_ns: int, operations: Sequence[HistoryOperation]) -> bool:
+        """Return whether another replica took over between two times.
+
+        Without roles, that needs a write which another replica acknowledged while a fault kept this replica away.
+        """
+        if self.has_roles:
+            return any(takeover.replica != replica for takeover in self.takeovers(first_ns, last_ns))
+        absences = [
+            (fault.began, fault.healing_at or last_ns)
+            for fault in self._faults
+            if recorded_fault_traits(fault.fault).outage_phrase and replica in fault.targets
+            if fault.began <= last_ns and first_ns <= (fault.ended or first_ns)
+        ]
+        return any(
+            began <= write.call_ns and end_ns(write) <= ended
+            for write in operations
+            if write.type == "ok" and write.f in UPDATES and write.replica != replica
+            for began, ended in absences
+        )
+
+    def outage(self, replica: str, first_ns: int, last_ns: int) -> Outage | None:
+        """Return the fault that had paused a replica, or separated it from the majority, for a whole period."""
+        replicas = {role.replica for role in self.roles}
+        for fault in self._faults:
+            traits = recorded_fault_traits(fault.fault)
+            ended_ns = fault.ended or math.inf
+            if not (traits.outage_phrase and fault.began <= first_ns and last_ns <= ended_ns):
+                continue
+            if traits.target_state == "paused" and replica in fault.targets:
+                return Outage(traits.outage_phrase, fault.began, ended_ns, replicas - {replica})
+            if has_no_majority(replica, fault, replicas):
+                return Outage(traits.outage_phrase, fault.began, ended_ns, cut_off_peers(replica, fault))
+        return None
+
     def restart(self, replica: str, first_ns: float, last_ns: float) -> Stop | None:
         """Return the first time between two others at which a replica stopped, if it was back by the last time."""
         stops = (stop for stop in self.stops if stop.node == replica and first_ns <= stop.time_ns <= last_ns)
@@ -109,7 +184,7 @@ class Timeline:
 
     def _find_stops(self) -> list[Stop]:
         stops = [
-            Stop(replica, fault.began, _verb(fault), float("inf") if fault.healing_at is None else fault.healing_at)
+            Stop(replica, fault.began, _verb(fault), math.inf if fault.healing_at is None else fault.healing_at)
             for fault in self._faults
             if recorded_fault_traits(fault.fault).target_state == "down"
             for replica in fault.targets

@@ -154,6 +154,8 @@ def _explanation(run: RunResult) -> list[str]:
     for finding, sentence in zip(run.findings, sentences, strict=True):
         text = split_finding(finding.checker, plain_text(finding.anomaly), sentence)
         lines += [f"- {text.headline}", *(f"  {detail}" for detail in text.details)]
+        if finding.cause:
+            lines.append(f"  Cause: {plain_text(finding.cause)}.")
         if finding.explanation:
             lines += [f"  {plain_text(line)}" for line in finding.explanation.sentences]
     if run.findings_total > len(run.findings):

@@ -26,7 +26,7 @@ from rashomon.harness.extensions import (
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.operations import OperationCounts
-from rashomon.harness.report.headline import Causes, headline, read_causes, why_lost
+from rashomon.harness.report.headline import ShownFindings, headline, read_shown_findings, why_lost
 from rashomon.harness.report.log_entries import Entry, merge_with_events
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
@@ -90,11 +90,11 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         counts = Counter(operation.outcome for operation in operations)
         result = replace(result, operations=OperationCounts(counts["ok"], counts["fail"], counts["info"]))
     notes = read_notes(run.events)
-    causes = read_causes(run, operations)
-    findings, intervals, faults = causes.findings, causes.intervals, causes.faults
-    question = client_advice(run.results, causes.followers_that_acknowledged())
+    shown = read_shown_findings(run, operations)
+    findings, intervals, faults = shown.findings, shown.timeline.roles, shown.faults
+    question = client_advice(run.results, shown.followers_that_acknowledged())
     story = read_story(run)
-    heading = headline(result, causes, story.point if story else None)
+    heading = headline(result, shown, story.point if story else None)
     result = replace(result, headline=heading.text, headline_detail=heading.detail, question=question)
     log = read_log_lines(run.path, faults, has_virtual_times=run.has_servers)
     replicas = sorted({interval.replica for interval in intervals}, key=replica_order)
@@ -105,7 +105,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         notes,
         findings,
         replicas,
-        causes.end,
+        shown.end,
         max(len(operations), result.operations.total),
         log.lines,
     )
@@ -130,7 +130,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         checked=run.checked,
         is_run=run.is_run,
         has_times=run.has_times,
-        accidents=causes.group_by_cause(),
+        accidents=shown.group_by_cause(),
         figures=[
             *strongest_model(run.results),
             *(efficiency.texts() if (efficiency := maelstrom_figures(run.results)) else ()),
@@ -141,7 +141,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         log_warnings=warning_sentences(run.results.log_warnings),
         findings=findings,
         flows=flows,
-        allowed=read_findings(run.results.checks, operations, faults, causes.end, allowed=True),
+        allowed=read_findings(run.results.checks, operations, faults, shown.end, allowed=True),
         faults=faults,
         keys=_key_counts(data),
         processes=data["texts"]["process"],
@@ -163,7 +163,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         has_timeline=bool(operations or faults or intervals),
         story=story,
         messages=story and lay_out(story),
-        finding_messages=finding_messages(run, causes, log),
+        finding_messages=finding_messages(run, shown, log),
         narrative=narrative(run, story),
     )
     return html, result
@@ -269,15 +269,15 @@ class FindingMessages(NamedTuple):
     log_lines: list[LogLine]
 
 
-def finding_messages(run: RunDirectory, causes: Causes, log: LogLines) -> dict[int, FindingMessages]:
+def finding_messages(run: RunDirectory, shown: ShownFindings, log: LogLines) -> dict[int, FindingMessages]:
     """Return the messages and log lines of each finding, by its number."""
-    has_paths = any(view.facts for view in causes.findings)
+    has_paths = any(view.facts for view in shown.findings)
     lines = with_exceptions_on_one_line(log.all_lines) if has_paths else []
     findings = run.results.findings
     messages_by_number = {}
-    for view in causes.findings:
+    for view in shown.findings:
         finding = findings[view.number]
-        story = story_of_finding(finding, causes.faults, run.statuses)
+        story = story_of_finding(finding, shown.faults, run.statuses)
         messages = FindingMessages(lay_out(story) if story else None, [], [])
         if finding.explanation is not None and view.facts:
             proof_lines = lines_of_proof(lines, finding.explanation, view.began, view.ended)

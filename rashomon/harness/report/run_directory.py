@@ -8,22 +8,30 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.diagnosis.record import RunEvidence, diagnose
+from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import Event, SavedHistory
+from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.text import as_dictionaries, as_dictionary
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.yaml_document import Document
 
 LOG_LINES = 200
 """A report contains this many lines from the end of each log."""
 
 FILES_OF_A_RUN = ("run.yaml", "history.jsonl", "results.json")
+
+DAMAGED_DATA = (AttributeError, KeyError, RecursionError, TypeError, ValueError)
+"""The exceptions that can occur if the fields of stored events or findings are missing or have the wrong type."""
 
 _LOG_TAIL_BYTES = 128 * 1024
 
@@ -67,6 +75,25 @@ class RunDirectory:
     """One sentence for each file that is missing, unreadable or damaged."""
     checked: CheckedFile | None = None
     """The checked file if `results` come from `rashomon check`, or None if they are the results of the run itself."""
+
+    def __post_init__(self) -> None:
+        """Diagnose the findings of an earlier version, and those of `rashomon check`."""
+        result = self.results
+        if all(finding.diagnosis for finding in result.findings):
+            return
+        with suppress(*DAMAGED_DATA):
+            workload = result.workload.name
+            faults = find_injections(self.events)
+            timeline = Timeline.read(self.statuses, faults, self.events)
+            evidence = RunEvidence(
+                self.events,
+                faults,
+                timeline,
+                list({role.replica for role in timeline.roles}),
+                has_transactions=workload in WORKLOADS.paths and WORKLOADS[workload].has_transactions(),
+                trusts_timeline=not (self.has_programs or self.has_request_steps),
+            )
+            object.__setattr__(self, "results", replace(result, checks=diagnose(result.checks, evidence)))
 
     @property
     def is_run(self) -> bool:

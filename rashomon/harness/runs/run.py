@@ -42,6 +42,7 @@ from rashomon.harness.diagnosis.explanation.findings import explain_findings, ex
 from rashomon.harness.diagnosis.explanation.recorded_findings import RecordedCluster
 from rashomon.harness.diagnosis.explanation.request_steps import name_confirmed_step
 from rashomon.harness.diagnosis.facts import with_facts
+from rashomon.harness.diagnosis.record import RunEvidence, diagnose
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
@@ -271,7 +272,7 @@ class _Run:
         record, began = self._record, time.monotonic()
         record.interrupted = self.interrupt.is_set()
         self._save_results()
-        if self.results.verdict == "violation":
+        if self.results.findings:
             self._explain_findings()
         try:
             from rashomon.harness.report import make_report
@@ -287,18 +288,23 @@ class _Run:
         self._save_results()
 
     def _explain_findings(self) -> None:
-        record = self._record
+        record, spec = self._record, self.spec
         try:
-            if self.spec.absent_without_faults:
-                record.checks = name_confirmed_step(self.spec, record.checks, record.saved_history())
-            if self.spec.cluster_kind.runs_programs:
-                record.checks = explain_findings(
-                    record.checks, record.saved_history(), stream_steps(self.directory), narrate_proof
+            history = record.saved_history()
+            statuses = list(SavedHistory(path)) if (path := self.directory / "statuses.jsonl").exists() else []
+            if spec.cluster_kind.runs_programs:
+                record.checks = explain_findings(record.checks, history, stream_steps(self.directory), narrate_proof)
+            elif not spec.cluster_kind.simulates_protocol:
+                record.checks = explain_failed_starts(record.checks, record.injections, history)
+            if record.recording or record.why_not_recorded:
+                is_plain = spec.system.name in PROTOCOLS.paths
+                cluster = RecordedCluster(
+                    record.recording, record.why_not_recorded, statuses, spec.part_by_replica, is_plain
                 )
-            elif record.recording or record.why_not_recorded:
-                record.checks = explain_with_recording(record.checks, record.saved_history(), self._recorded_cluster())
-            elif not self.spec.cluster_kind.is_simulated:
-                record.checks = explain_failed_starts(record.checks, record.injections, record.saved_history())
+                record.checks = explain_with_recording(record.checks, history, cluster)
+            record.checks = diagnose(record.checks, RunEvidence.of(spec, history, record.injections, statuses))
+            if spec.absent_without_faults:
+                record.checks = name_confirmed_step(spec, record.checks, history)
             record.checks = with_crash_evidence(
                 record.checks, record.injections, record.restart_archive, self.directory
             )
@@ -306,12 +312,6 @@ class _Run:
             _log.exception("no explanation")
             record.note(f"the findings could not be explained with messages: {type(error).__name__}: {error}")
         self._save_results()
-
-    def _recorded_cluster(self) -> RecordedCluster:
-        record, spec = self._record, self.spec
-        statuses = list(SavedHistory(self.directory / "statuses.jsonl"))
-        is_plain = spec.system.name in PROTOCOLS.paths
-        return RecordedCluster(record.recording, record.why_not_recorded, statuses, spec.part_by_replica, is_plain)
 
     def _save_results(self) -> None:
         seconds, total = self._record.seconds, self._record.elapsed()

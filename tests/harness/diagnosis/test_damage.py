@@ -37,7 +37,7 @@ def finding(anomaly, *seconds, reader="n1", cause=None, key="x", **fields):
     operations = [{"call": second * SECOND, "return": (second + 1) * SECOND, "replica": "n1"} for second in seconds]
     for operation in operations[-1:]:
         operation["replica"] = reader
-    explanation = None if cause is None else MessageExplanation("", [], [], cause_kind=cause)
+    explanation = None if cause is None else MessageExplanation("", [], [], "a cause", cause_kind=cause)
     return Finding("", anomaly, "", key, operations, explanation=explanation, **fields)
 
 

@@ -174,7 +174,8 @@ def test_a_run_that_changes_the_cause_of_a_finding_says_so(search, tmp_path):
     def printed_after(run, loss, detail):
         directory = tmp_path / run
         directory.mkdir()
-        results = {"headline_detail": detail, "guarantees": {"damage": [asdict(loss)]}}
+        proof = {"anomaly": "lost write", "diagnosis": {"anomaly": "lost write", "cause": {"phrase": detail}}}
+        results = {"checks": [{"findings": [proof]}], "guarantees": {"damage": [asdict(loss)]}}
         (directory / "results.json").write_text(json.dumps(results))
         outcome = replace(violation(loss), folder=str(directory))
         search.record(trial, outcome)

@@ -219,7 +219,8 @@ def test_a_run_with_one_of_the_fault_patterns_is_not_hidden():
 
 def test_a_title_separates_the_anomalies_of_other_runs(tmp_path):
     damage = asdict(Damage(guarantee=READS_CURRENT, anomaly="stale read", faults=[]))
-    result = parse_results(tmp_path, {"headline_detail": "n1 restarted", "guarantees": {"damage": [damage]}})
+    proof = {"diagnosis": {"cause": {"phrase": "n1 restarted"}}}
+    result = parse_results(tmp_path, {"checks": [{"findings": [proof]}], "guarantees": {"damage": [damage]}})
     assert describe_finding(finding("stale read", "order reversed"), result) == snapshot(
         "stale read: n1 restarted (other runs also showed: order reversed)"
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,9 +12,11 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.fault_timeline import RoleInterval, has_no_majority
+from rashomon.harness.diagnosis.record import RunEvidence, diagnose
+from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operation_errors import connect_failure
-from rashomon.harness.report.headline import Causes, headline, read_causes
+from rashomon.harness.report.headline import ShownFindings, headline, read_shown_findings
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.pictures.finding import read_findings
@@ -24,24 +25,32 @@ from rashomon.harness.report.run_directory import RunDirectory
 
 def finding(anomaly="lost write", key="x", reader="n2"):
     ok = {"f": "read", "key": key, "value": None, "type": "ok"}
-    write = {**ok, "process": 0, "f": "write", "value": 1, "replica": "n1", "call": 1, "return": 2}
-    read = {**ok, "process": 1, "result": None, "replica": reader, "call": 8, "return": 9}
+    write = {**ok, "index": 0, "process": 0, "f": "write", "value": 1, "replica": "n1", "call": 1, "return": 2}
+    read = {**ok, "index": 2, "process": 1, "result": None, "replica": reader, "call": 8, "return": 9}
     return {"anomaly": anomaly, "key": key, "sentence": "...", "operations": [write, read], "prefix_end": 9}
 
 
-def read(*findings):
-    return read_findings(
-        parse_results(Path(), {"checks": [{"checker": "linearizable", "findings": list(findings)}]}).checks, (), (), 10
-    )
+def read(*findings, checker="linearizable"):
+    return parse_results(Path(), {"checks": [{"checker": checker, "findings": list(findings)}]}).checks
 
 
-def title(verdict, findings, lost_summary="", kept=None, roles=(), faults=(), lost_keys=()):
+def show(checks, roles=(), faults=()):
+    timeline = Timeline(roles, faults)
+    checks = diagnose(checks, RunEvidence((), faults, timeline, ("n1", "n2", "n3")))
+    return ShownFindings(read_findings(checks, (), (), 10), timeline, faults)
+
+
+def title(verdict, checks, lost_summary="", kept=None, roles=(), faults=()):
     results = {"verdict": verdict, "gone": lost_summary, "kept": kept}
-    return headline(parse_results(Path("run"), results), Causes(findings, roles, faults, lost_keys)).text
+    return headline(parse_results(Path("run"), results), show(checks, roles, faults)).text
 
 
 def leads(replica, began, ended, term=""):
     return RoleInterval(replica, began, ended, "up", "leader", True, replica, term, None)
+
+
+def follows(replica, began, ended):
+    return RoleInterval(replica, began, ended, "up", "follower", False, "", "", None)
 
 
 def cut_off(replica, began, healed):
@@ -147,16 +156,15 @@ def test_without_a_takeover_after_the_write_the_headline_says_only_what_was_seen
 
 
 def test_a_stale_read_of_a_replica_that_was_cut_off():
-    cut = cut_off("n2", 3, 9)
+    cut = cut_off("n2", 1, 9)
     stale = read(finding("stale read"))
     assert title("violation", stale, faults=[cut]) == snapshot("Stale read: n2 was cut off")
     assert title("violation", stale) == "Stale read"
     slow = RecordedInjection(2, "clock", begun_at=2, applied_at=2, healed_at=9, targets=["n2"])
     assert title("violation", stale, faults=[slow]) == "Stale read"
-    assert title("violation", stale, faults=[slow, cut]) == snapshot("Stale read: n2 was cut off, with a faulty clock")
-    missed = read(finding())
-    assert title("violation", missed, faults=[cut]) == snapshot("Stale read: n2 was cut off")
-    assert title("violation", missed, faults=[cut], lost_keys={"x"}) == snapshot("A write was lost"), "by everybody"
+    assert title("violation", stale, faults=[slow, cut]) == "Stale read: n2 was cut off", "the clock was merely active"
+    assert title("violation", stale, faults=[cut_off("n2", 3, 9)]) == "Stale read", "n2 may have had the write"
+    assert title("violation", read(finding()), faults=[cut]) == snapshot("A write was lost"), "by everybody"
 
 
 def test_a_partition_that_began_long_after_the_write_is_not_blamed():
@@ -170,7 +178,7 @@ def test_a_partition_that_began_after_the_proof_is_not_blamed():
     stale = finding("stale read")
     write, old = stale["operations"]
     write["return"] = 20
-    stale["operations"].insert(1, {**old, "process": 2, "result": 1, "call": 3, "return": 4})
+    stale["operations"].insert(1, {**old, "index": 1, "process": 2, "result": 1, "call": 3, "return": 4})
     assert title("violation", read(stale), faults=[cut_off("n1", 15, 30)]) == "Stale read"
 
 
@@ -184,7 +192,7 @@ def test_a_write_that_began_before_the_partition_may_have_been_replicated():
 
 
 def test_an_eventually_consistent_store_may_acknowledge_a_write_while_it_is_cut_off():
-    lost = [replace(view, checker="staleness") for view in read(finding())]
+    lost = read(finding(), checker="staleness")
     assert title("violation", lost, faults=[cut_off("n1", 1, 9)]) == "A write was lost"
 
 
@@ -192,30 +200,30 @@ def test_a_read_only_transaction_is_not_called_a_write():
     stale = finding("stale read")
     for operation, step in zip(stale["operations"], (["append", "x", 1], ["r", "x", None]), strict=True):
         operation.update(f="transaction", key="", value=[step])
-    assert title("violation", read(stale), faults=[cut_off("n2", 3, 10)]) == snapshot("Stale read: n2 was cut off")
-    assert title("violation", read(stale), faults=[cut_off("n1", 1, 10)]).startswith("n1 acknowledged a write")
+    assert title("violation", read(stale), faults=[cut_off("n2", 1, 10)]) == snapshot("Stale read: n2 was cut off")
+    assert title("violation", read(stale), faults=[cut_off("n1", 1, 10)]).startswith("Stale read: n1 acknowledged")
 
 
 def test_a_write_that_a_primary_acknowledged_while_it_was_cut_off():
     cut = cut_off("n1", 1, 9)
-    expected = snapshot("n1 acknowledged a write while it was cut off")
-    for anomaly in ("stale read", "lost write"):
-        assert title("violation", read(finding(anomaly)), roles=[leads("n2", 1, 10)], faults=[cut]) == expected
+    for anomaly, symptom in ("stale read", "Stale read"), ("lost write", "A write was lost"):
+        text = title("violation", read(finding(anomaly)), roles=[leads("n2", 1, 10)], faults=[cut])
+        assert text == f"{symptom}: n1 acknowledged the write while it was cut off"
 
     own = read(finding("stale read", reader="n1"))
-    assert title("violation", own, faults=[cut]) == expected, "n1 itself then returns a stale read"
+    assert title("violation", own, faults=[cut]) == "Stale read", "n1 had the write, so the partition explains nothing"
 
 
 def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
-    lost, cut, keys = read(finding()), [cut_off("n2", 1, 5)], {"x"}
+    lost, cut = read(finding()), [cut_off("n2", 1, 5)]
     roles = [leads("n2", 0, 3, "1"), leads("n2", 3, 10, "3"), leads("n1", 2, 6, "2")]
     assert title("violation", lost, roles=roles, faults=cut) == snapshot(
-        "A write was lost: n2 stayed leader without it"
+        "A write was lost: n1 and n2 were both leaders"
     )
     assert title("violation", lost, roles=roles) == snapshot("A write was lost"), "n2 wasn't cut off"
     still_cut = [cut_off("n2", 1, 10)]
-    assert title("violation", lost, roles=roles, faults=still_cut) == snapshot("Stale read: n2 was cut off")
-    assert title("violation", lost, roles=roles[:1], faults=cut, lost_keys=keys) == snapshot("A write was lost")
+    assert title("violation", lost, roles=roles, faults=still_cut) == "A write was lost: n1 and n2 were both leaders"
+    assert title("violation", lost, roles=roles[:1], faults=cut) == snapshot("A write was lost")
 
 
 @pytest.mark.parametrize(("old", "new"), [("n1", "n2"), ("n2", "n1")])
@@ -232,8 +240,10 @@ def test_two_primaries_remain_for_a_moment_after_the_partition_has_healed(old, n
 
     shards = [leads(old, 0, 10), leads(new, 0, 10)]
     stepped_down = [leads(old, 0, 4, "1"), leads(new, 2, 10, "2")]
-    for unrelated in (shards, stepped_down, [*stepped_down, leads(old, 5, 10, "3")]):
+    for unrelated in (shards, stepped_down):
         assert title_of("stale read", unrelated, cut) == "Stale read"
+    leads_again = [*stepped_down, leads(old, 5, 10, "3")]
+    assert title_of("stale read", leads_again, cut) == "Stale read: n1 and n2 were both leaders"
     assert title_of("stale read", roles, []) == "Stale read"
 
 
@@ -243,10 +253,12 @@ def test_sql_servers_that_commit_as_primaries_at_the_same_time_are_the_cause():
     second = {**append, "process": 1, "replica": "n2", "call": 5, "return": 6}
     proof = read({"anomaly": "lists differ", "sentence": "...", "operations": [first, second]})
     split_brain = [leads("n1", 0, 10), leads("n2", 4, 10)]
-    assert title("violation", proof, roles=split_brain) == "Lists differ: n1 and n2 were primaries at the same time"
+    cut = [cut_off("n1", 1, 9)]
+    assert title("violation", proof, roles=split_brain, faults=cut) == "Lists differ: n1 and n2 were both leaders"
     failover = [leads("n1", 0, 3), leads("n2", 4, 10)]
-    for roles in ([], failover, [*failover, leads("n1", 5, 10)]):
-        assert title("violation", proof, roles=roles) == "Lists differ"
+    all_take_writes = [leads("n1", 0, 10), leads("n2", 0, 10)]
+    for roles in ([], failover, [*failover, follows("n1", 3, 5), leads("n1", 5, 10)], all_take_writes):
+        assert title("violation", proof, roles=roles, faults=cut) == "Lists differ"
 
 
 def test_a_replica_that_still_reaches_a_majority_was_not_cut_off():
@@ -265,7 +277,7 @@ def test_half_of_the_replicas_are_not_a_majority(size, lost, is_cut_off):
 def test_followers_that_acknowledged_a_lost_write_may_have_rejected_it():
     def followers(*roles, findings=None):
         found = findings or [finding(), finding(key="y")]
-        return Causes(read(*found), roles, []).followers_that_acknowledged()
+        return show(read(*found), roles).followers_that_acknowledged()
 
     assert followers(leads("n3", 0, 10)) == ["n1"]
     assert followers(leads("n1", 0, 10)) == []
@@ -278,11 +290,11 @@ def test_followers_that_acknowledged_a_lost_write_may_have_rejected_it():
 
 def test_findings_with_one_cause_form_one_group_across_keys():
     roles = [leads("n1", 0, 4), leads("n2", 5, 10)]
-    groups = Causes(read(finding(), finding("stale read"), finding(key="y")), roles, []).group_by_cause()
+    groups = show(read(finding(), finding("stale read"), finding(key="y")), roles).group_by_cause()
     assert [[member.key for member in group.findings] for group in groups] == [["x", "y"], ["x"]]
 
 
-def test_a_stale_read_that_missed_a_lost_write_is_called_a_lost_write(tmp_path):
+def test_an_older_runs_stale_read_on_a_lost_key_keeps_the_name_of_its_proof(tmp_path):
     """The second of two writes is lost. The read that missed the first write was only stale."""
 
     def event(time, kind, process, f, **more):
@@ -295,14 +307,16 @@ def test_a_stale_read_that_missed_a_lost_write_is_called_a_lost_write(tmp_path):
         write = {**events[-4], "type": "ok", "result": None, "call": time, "return": time + 1}
         missed = {**events[-2], "type": "ok", "value": None, "result": None, "call": time + 2, "return": time + 3}
         findings.append({"anomaly": "stale read", "key": "x", "sentence": "...", "operations": [write, missed]})
-    check = {"checker": "linearizable", "findings": findings, "statistics": {"gone": {"by_key": {"x": 1}}}}
+    check = {
+        "checker": "linearizable",
+        "findings": findings,
+        "gone": "1 write",
+        "statistics": {"gone": {"by_key": {"x": 1}}},
+    }
     run = RunDirectory(tmp_path, events=events, results=parse_results(tmp_path, {"checks": [check]}))
-    late, lost = read_causes(run).findings
-    assert (late.anomaly, late.sentence) == ("stale read", "...")
-    assert (lost.anomaly, lost.sentence) == (
-        "lost write",
-        snapshot("...\nThe write is also missing from the final reads."),
-    )
+    shown = [(view.anomaly, view.sentence) for view in read_shown_findings(run).findings]
+    assert shown == 2 * [("stale read", "...")]
+    assert {found.diagnosis.guarantee for found in run.results.findings} == {"writes are kept"}
 
 
 def test_other_verdicts():
@@ -314,8 +328,8 @@ def test_other_verdicts():
 def test_the_cause_is_kept_apart_from_the_symptom():
     result = parse_results(Path("run"), {"verdict": "violation"})
     roles = [leads("n1", 0, 3), leads("n2", 5, 10)]
-    assert headline(result, Causes(read(finding()), roles, [])).detail == "n2 took over without it"
-    assert headline(result, Causes(read(finding()), [], [])).detail == ""
+    assert headline(result, show(read(finding()), roles)).detail == "n2 took over without it"
+    assert headline(result, show(read(finding()))).detail == ""
 
 
 def test_the_worst_finding_comes_first_even_behind_many_milder_ones(tmp_path):
@@ -323,7 +337,7 @@ def test_the_worst_finding_comes_first_even_behind_many_milder_ones(tmp_path):
     loss = {"checker": "convergence", "findings": [finding("lost write")]}
     result = parse_results(tmp_path, {"verdict": "violation", "checks": [stale_reads, loss]})
     run = RunDirectory(tmp_path, results=result)
-    causes = read_causes(run)
+    causes = read_shown_findings(run)
     assert [finding.number for finding in causes.findings[:3]] == [62, 0, 1]
     assert headline(result, causes).text == "A write was lost"
     assert 'id="proof-62"' in report_page(run)[0]

@@ -14,7 +14,7 @@ from rashomon.harness.checkers.result import MessageExplanation
 from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate
 from rashomon.harness.diagnosis.explanation.packets.carriers import SightedValue
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
-from rashomon.harness.diagnosis.explanation.path_cause import PathCause
+from rashomon.harness.diagnosis.explanation.path_cause import FoundCause
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import seconds
 from rashomon.harness.fault_catalog import recorded_fault_traits
@@ -35,7 +35,7 @@ def explain_missed_delete(run: RecordedRun, missed: MissedDelete, value: Sighted
     if delete.replica is None or read.replica is None:
         return None
     deleter, source = _deleter(run, delete, delete.replica), _source(run, value, read, read.replica)
-    cause = _DeletePath(run, missed, value, deleter, source).cause() or PathCause("")
+    cause = _DeletePath(run, missed, value, deleter, source).cause() or FoundCause("")
     forwarded_delete = f", after it had sent the key to {deleter}" if deleter != delete.replica else ""
     forwarded_read = f", after it had sent the key to {source}" if source not in (None, read.replica) else ""
     facts = [
@@ -43,7 +43,11 @@ def explain_missed_delete(run: RecordedRun, missed: MissedDelete, value: Sighted
         cause.line,
         f"{read.replica} returned {tracer} at {seconds(end_ns(read))}{forwarded_read}.",
     ]
-    return MessageExplanation("", list(cause.messages), [], cause.phrase, list(filter(None, facts)), values=[tracer])
+    replicas = list(dict.fromkeys(filter(None, [deleter, source])))
+    lines = list(filter(None, facts))
+    return MessageExplanation(
+        "", list(cause.messages), [], cause.phrase, lines, values=[tracer], cause_replicas=replicas
+    )
 
 
 def _deleter(run: RecordedRun, delete: HistoryOperation, entry: str) -> str:
@@ -79,7 +83,7 @@ class _DeletePath:
         self._deleted_ns = end_ns(self.missed.delete)
         self._read_ns = end_ns(self.missed.read)
 
-    def cause(self) -> PathCause | None:
+    def cause(self) -> FoundCause | None:
         tests = self._new_leader, self._sent_back, self._restarted, self._missed_in_outage
         return next(filter(None, (test() for test in tests)), None)
 
@@ -123,14 +127,14 @@ class _DeletePath:
             else traits.outage_phrase or ""
         )
 
-    def _new_leader(self) -> PathCause | None:
+    def _new_leader(self) -> FoundCause | None:
         takeovers = self.run.timeline.takeovers(self.missed.delete.call_ns, self._read_ns)
         if not takeovers or not (outage := self._outage(leader := takeovers[-1].replica)):
             return None
         line = f"{leader} {outage} during the delete, and had become the leader by {seconds(takeovers[-1].noticed_ns)}."
-        return PathCause(f"{leader} took over without the delete", line)
+        return FoundCause(f"{leader} took over without the delete", line)
 
-    def _sent_back(self) -> PathCause | None:
+    def _sent_back(self) -> FoundCause | None:
         """The value reached a replica again that had deleted it. With a leader, that may be an ordinary replay of its log."""
         if self.run.timeline.has_roles:
             return None
@@ -143,22 +147,22 @@ class _DeletePath:
                 if outage := self._outage(message.source):
                     line = f"{message.source} {outage} during the delete. {line}"
                 shown = [self.value.for_results(message, self.run.excerpts)]
-                return PathCause(f"{message.source} sent the deleted value back to {node}", line, shown, "sent back")
+                return FoundCause(f"{message.source} sent the deleted value back to {node}", line, shown, "sent back")
         return None
 
-    def _restarted(self) -> PathCause | None:
+    def _restarted(self) -> FoundCause | None:
         if self.source is None or (gone_ns := self._gone_since(self.source)) is None:
             return None
         if (stop := self.run.timeline.restart(self.source, gone_ns, self._read_ns)) is None:
             return None
         line = f"{self.source} {stop.verb} at {seconds(stop.time_ns)}."
-        return PathCause(f"{self.source} had the deleted value again after it restarted", line)
+        return FoundCause(f"{self.source} had the deleted value again after it restarted", line)
 
-    def _missed_in_outage(self) -> PathCause | None:
+    def _missed_in_outage(self) -> FoundCause | None:
         if (
             self.source is None
             or self._gone_since(self.source) is not None
             or not (outage := self._outage(self.source))
         ):
             return None
-        return PathCause(f"{self.source} {outage} during the delete, and kept the value")
+        return FoundCause(f"{self.source} {outage} during the delete, and kept the value")

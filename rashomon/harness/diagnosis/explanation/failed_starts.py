@@ -153,7 +153,7 @@ def _explain(
     failed = _exited_before_serving(kind, fault.healing_at or 0, history)
     if kind and (others := [name for name in fault.targets if name in failed and name != replica]):
         cause += f", and {list_names(others)} failed with the same error"
-    return MessageExplanation("", [], [], cause, facts, cause_kind=kind)
+    return MessageExplanation("", [], [], cause, facts, cause_kind=kind, cause_replicas=[replica])
 
 
 def _exited_before_serving(kind: str, since: int, history: Iterable[Event]) -> set[str]:

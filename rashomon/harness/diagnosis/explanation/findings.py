@@ -21,7 +21,6 @@ from rashomon.harness.checkers.result import (
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.diagnosis.explanation import proof_messages
 from rashomon.harness.diagnosis.explanation.element_fields import ElementFields
-from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate, undelivered_before
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns, written_values
 from rashomon.harness.diagnosis.explanation.recorded_findings import (
@@ -59,7 +58,6 @@ def explain_with_recording(
     checks: Sequence[CheckResult], history: Sequence[Event], run: RecordedCluster
 ) -> list[CheckResult]:
     """Like `explain_findings`, for real replicas and for servers in virtual time."""
-    checks = explain_failed_starts(checks, find_injections(history), history)
     findings = _alternate_anomalies(filter(is_about_a_value, _explainable(checks)))[:_MAX_FINDINGS]
     if not findings:
         return list(checks)

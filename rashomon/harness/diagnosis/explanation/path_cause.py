@@ -1,4 +1,4 @@
-"""The cause that the path of a value shows, and the kinds of cause that a search keeps apart."""
+"""The cause that a rule has found, and the kinds of cause that a search keeps apart."""
 
 from __future__ import annotations
 
@@ -22,11 +22,12 @@ ALLOW_LAG = ("conditions", "staleness")
 """The checkers that allow a write to be acknowledged before it is replicated."""
 
 
-class PathCause(NamedTuple):
+class FoundCause(NamedTuple):
     """The end of a headline. It can replace the line about stops and leaders, and add messages."""
 
     phrase: str
     line: str | None = None
     messages: Sequence[TracedMessage] = ()
     kind: str = ""
-    """See `MessageExplanation.cause_kind`. A search keeps findings with different kinds apart."""
+    """See `Cause.kind`. A search keeps findings with different kinds apart."""
+    replicas: Sequence[str] = ()

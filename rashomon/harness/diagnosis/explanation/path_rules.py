@@ -1,8 +1,8 @@
-"""Tells the causes of a missed write apart.
+"""The rules that read the cause of a missed write from its path. `diagnosis/causes.py` lists them in their order.
 
 A true statement is not yet a cause. An early acknowledgment is no reason for a stale read if a majority had the write in time,
 and a read from an outdated copy is no reason for the loss of a write. Each rule returns None unless its cause made the
-difference.
+difference. In the histories of the comments, `1 to n2` means that the value 1 reached n2.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from rashomon.harness.diagnosis.explanation.path_cause import (
     RESTART,
     TOO_FEW_COPIES,
     WRONG_ORDER,
-    PathCause,
+    FoundCause,
 )
 from rashomon.harness.diagnosis.explanation.repeated_writes import forwarded_twice
 from rashomon.harness.diagnosis.explanation.stored_value import StoredValue
@@ -36,30 +36,20 @@ _ADD_ROLES = (
 )
 
 
-def find_cause(path: WritePath) -> PathCause | None:
-    rules = (
-        _repeated_older,
-        _never_repaired if path.may_lag else _too_few_copies,
-        _election,
-        _lost_by_all,
-        _backlog,
-        _after_receipt,
-        _missing_after_restarts,
-        _discarded if path.is_lost else _not_received,
-    )
-    cause = next(filter(None, (rule(path) for rule in rules)), None)
-    if cause and cause.kind == RESTART:
-        cause = _unless_rolled_back(path, cause)
+def confirm_restart(path: WritePath, restart: FoundCause) -> FoundCause:
+    """Return the cause that remains if a rule has blamed a restart."""
+    cause = _unless_rolled_back(path, restart)
     # An acknowledgment while replicas are being killed may be a wrong reaction to that, whatever they had stored.
     is_during_fault = any(fault.begun_at <= path.proved_ns <= fault.began for fault in path.value.traffic.faults)
-    return cause._replace(kind="") if cause and cause.kind == RESTART and is_during_fault else cause
+    return cause._replace(kind="") if cause.kind == RESTART and is_during_fault else cause
 
 
-def _unless_rolled_back(path: WritePath, restart: PathCause) -> PathCause:
+def _unless_rolled_back(path: WritePath, restart: FoundCause) -> FoundCause:
     """Keep a restart as the cause only if the write still existed then.
 
     A replica that has acknowledged a write while it was cut off may give it up as soon as it reaches the others again.
     """
+    # (n1 is cut off)   n1: write 1   (the partition ends)   (all restart)   final read -> null
     timeline = path.run.timeline
     partitions = cutting_off(path.value.traffic.faults, path.origin, path.peers, path.origin_ns, path.proved_ns)
     healed_ns = min((fault.healing_at or math.inf for fault in partitions), default=math.inf)
@@ -75,31 +65,35 @@ def _unless_rolled_back(path: WritePath, restart: PathCause) -> PathCause:
     if timeline.has_roles:
         takeovers = timeline.takeovers(partitions[0].begun_at, stop_ns)
         is_deposed = any(other.replica != path.origin and other.noticed_ns <= stop_ns for other in takeovers)
-        return PathCause(phrase, kind=TOO_FEW_COPIES) if is_deposed else restart
+        return FoundCause(phrase, kind=TOO_FEW_COPIES) if is_deposed else restart
     if stop_ns < healed_ns:  # it had the write until the restart, but may also have kept it until the partition ended
         return restart._replace(kind="")
-    return restart if path.is_majority(path.copies(stop_ns)) else PathCause(phrase)
+    return restart if path.is_majority(path.copies(stop_ns)) else FoundCause(phrase)
 
 
-def _repeated_older(path: WritePath) -> PathCause | None:
+def older_write_repeated(path: WritePath) -> FoundCause | None:
+    # n2: write 1, forwarded to n1   n1: write 2   (n2 forwards 1 again)   n1: read -> 1
     if path.older is None or path.source not in path.holders(path.read_end_ns):
         return None
     return forwarded_twice(path.run, path.older, path.missed.write.call_ns, path.read_end_ns)
 
 
-def _too_few_copies(path: WritePath) -> PathCause | None:
+def too_few_copies(path: WritePath) -> FoundCause | None:
     """The write was acknowledged before a majority had it, and waiting for one would have made a difference."""
+    # n1: write 1   (n1 is killed, and n2 takes over)   final read -> null
+    if path.may_lag:
+        return None
     holders = path.copies(path.proved_ns + path.run.uncertainty_ns)
     others = [node for node in path.peers if node not in holders]
     if not (holders and others) or (len(holders) > 1 and path.is_majority(holders)):
         return None
-    if not (_needed_more_copies(path) and all(path.lacks(node, path.proved_ns) for node in others)):
+    if not (_would_majority_have_helped(path) and all(path.lacks(node, path.proved_ns) for node in others)):
         return None
     verb = "acknowledged" if path.missed.witness is path.missed.write else "exposed"
     when = "before any other replica had it" if len(holders) == 1 else f"when only {name_replicas(holders)} had it"
     is_damage = path.is_gone or guarantee_of(path.anomaly) != READS_CURRENT
     kind = "" if is_damage and _only_restart_equal_replicas(path) else TOO_FEW_COPIES
-    return PathCause(f"{path.origin} {verb} the write {when}{_describe_successor(path)}", kind=kind)
+    return FoundCause(f"{path.origin} {verb} the write {when}{_describe_successor(path)}", kind=kind)
 
 
 def _only_restart_equal_replicas(path: WritePath) -> bool:
@@ -121,8 +115,9 @@ def _describe_successor(path: WritePath) -> str:
     return f", and after {successors[-1]} had replaced it as the leader" if is_replaced else ""
 
 
-def _needed_more_copies(path: WritePath) -> bool:
+def _would_majority_have_helped(path: WritePath) -> bool:
     """Return whether the write still had too few copies when that mattered: at a takeover, at a stale read, or for good."""
+    # n1: write 1   1 to n2   n3: read -> null       no: a majority had the write before the read
     is_origin_isolated = path.run.timeline.is_isolated(path.origin, path.peers, path.origin_ns, path.proved_ns)
     needed_ns = _END_NS if path.is_lost else path.read.call_ns
     copies = path.copies(path.takeover.earliest_ns if path.takeover else needed_ns)
@@ -132,22 +127,23 @@ def _needed_more_copies(path: WritePath) -> bool:
     if path.takeover:
         return True
     if path.source in copies:
-        return _may_be_deposed(path) and not path.is_majority(copies)
+        return _was_deposed(path) and not path.is_majority(copies)
     if path.is_lost:
-        return path.is_source_known or not path.is_majority(copies)
+        has_stopped = path.value.traffic.first_stop(path.origin, path.origin_ns, _END_NS) is not None
+        return (has_stopped or _was_deposed(path)) and (path.is_source_known or not path.is_majority(copies))
     # A majority would not have included a reader that was cut off.
     return is_origin_isolated or not path.run.timeline.is_isolated(
         path.source, path.peers, path.origin_ns, path.read.call_ns
     )
 
 
-def _may_be_deposed(path: WritePath) -> bool:
+def _was_deposed(path: WritePath) -> bool:
     """Return whether the origin may have given up the write to another leader, which would have kept a copy."""
+    # n1: write 1   n1: final read -> null       no: n1 has led throughout, so it has dropped the write by itself
     timeline = path.run.timeline
     if all(timeline.restart(node, path.origin_ns, path.read_end_ns) for node in path.peers):
         return False
-    takeovers = timeline.takeovers(path.missed.write.call_ns, path.read_end_ns)
-    return not timeline.has_roles or any(takeover.replica != path.origin for takeover in takeovers)
+    return timeline.was_replaced(path.origin, path.missed.write.call_ns, path.read_end_ns, path.run.values.operations)
 
 
 def _restarted(path: WritePath, last_ns: float) -> list[str]:
@@ -160,18 +156,20 @@ def _may_have_lost(path: WritePath, last_ns: float) -> list[str]:
     return [node for node in _restarted(path, last_ns) if not path.has_kept(node)]
 
 
-def _never_repaired(path: WritePath) -> PathCause | None:
+def never_repaired(path: WritePath) -> FoundCause | None:
     """The write did not reach the source after a fault, although a replica that has it never restarted."""
-    if len(_restarted(path, path.read_end_ns)) == len(path.holders(path.read_end_ns)):
+    # (n3 is cut off)   n1: write 1   (the partition ends)   n3: final read -> null
+    if not path.may_lag or len(_restarted(path, path.read_end_ns)) == len(path.holders(path.read_end_ns)):
         return None
     if not (path.read.is_final and path.is_source_known and path.lacks(path.source, path.read_end_ns)):
         return None
     fault = path.update(path.source).hindrance()
     when = f", even after {fault.fault} #{fault.number} had ended" if fault else ""
-    return PathCause(f"the write never reached {path.source}{when}")
+    return FoundCause(f"the write never reached {path.source}{when}")
 
 
-def _election(path: WritePath) -> PathCause | None:
+def elected_without_write(path: WritePath) -> FoundCause | None:
+    # n1: write 1   1 to n2   (n3 takes over)   n3: read -> null
     if (takeover := path.takeover) is None:
         return None
     holders = {node: since for node, since in path.holders(takeover.noticed_ns).items() if node in path.peers}
@@ -186,11 +184,12 @@ def _election(path: WritePath) -> PathCause | None:
         kind = ELECTION
     # If the majority got the write only after its acknowledgment, the early acknowledgment may be the whole cause.
     was_replicated = 2 * sum(since <= path.proved_ns for since in holders.values()) > len(path.peers)
-    return PathCause(phrase, kind=kind if was_replicated else "")
+    return FoundCause(phrase, kind=kind if was_replicated else "")
 
 
-def _lost_by_all(path: WritePath) -> PathCause | None:
+def lost_by_all_holders(path: WritePath) -> FoundCause | None:
     """The write is gone. Every node with it has restarted, and none has passed it on to the source, which it could reach."""
+    # n1: write 1   1 to n2   (n1 and n2 restart)   n3: final read -> null
     holders = path.holders(path.read_end_ns)
     if not path.is_gone or path.source in path.since_by_holder or not holders.keys() & {*path.heard}:
         return None
@@ -200,11 +199,12 @@ def _lost_by_all(path: WritePath) -> PathCause | None:
         return None
     keepers = name_replicas(path.keepers(path.read_end_ns))
     phrase = f"{keepers} had received the write and restarted, and it never reached {path.source}"
-    return PathCause(phrase, kind=RESTART)
+    return FoundCause(phrase, kind=RESTART)
 
 
-def _backlog(path: WritePath) -> PathCause | None:
+def older_value_kept_in_backlog(path: WritePath) -> FoundCause | None:
     """The source got the write and the value that it returned in one message, long after both were written."""
+    # (n3 is cut off)   n1: write 1   n1: write 2   (the partition ends)   1 and 2 to n3   n3: read -> 1
     newer = path.value.arrivals(path.source, path.read_end_ns)
     older = path.older.arrivals(path.source, path.read_end_ns) if path.older else []
     if not (path.older and newer and older) or newer[0].arrival_ns < path.proved_ns + _BACKLOG_NS:
@@ -212,11 +212,12 @@ def _backlog(path: WritePath) -> PathCause | None:
     if path.value.sighting(newer[0]).segment is not path.older.sighting(older[0]).segment:
         return None
     line = f"The same message brought the older value {path.older.tracer} to {path.source}."
-    return PathCause(f"{path.source} kept an older value when it caught up", line, kind=WRONG_ORDER)
+    return FoundCause(f"{path.source} kept an older value when it caught up", line, kind=WRONG_ORDER)
 
 
-def _missing_after_restarts(path: WritePath) -> PathCause | None:
+def missing_after_restarts(path: WritePath) -> FoundCause | None:
     """All nodes with the write have restarted since it was last seen. It is gone, or one of them responded without it."""
+    # n1: write 1   1 to n2 and n3   (all restart)   n1: read -> null, after a request to n2
     holders = path.holders(path.read_end_ns)
     suspects = [node for node in holders if not path.has_kept(node)]
     responders = [node for node in suspects if node in path.consulted and path.has_responded_without_write(node)]
@@ -233,8 +234,8 @@ def _missing_after_restarts(path: WritePath) -> PathCause | None:
         return None
     phrase = f"{name_replicas(keepers)} had received the write, and it was missing after"
     if all(_has_discarded(path, stop) for stop in stops if stop.node in keepers):
-        return PathCause(f"{phrase} a power loss had discarded unsynced writes", kind=RESTART)
-    return PathCause(f"{phrase} a restart", kind=RESTART)
+        return FoundCause(f"{phrase} a power loss had discarded unsynced writes", kind=RESTART)
+    return FoundCause(f"{phrase} a restart", kind=RESTART)
 
 
 def _has_discarded(path: WritePath, stop: Stop) -> bool:
@@ -243,16 +244,17 @@ def _has_discarded(path: WritePath, stop: Stop) -> bool:
     return stored is not None and stored.is_discarded(stop.node)
 
 
-def _discarded(path: WritePath) -> PathCause | None:
+def state_without_write_prevailed(path: WritePath) -> FoundCause | None:
     """No takeover was seen after the write, but the state of a replica that had missed it has prevailed."""
+    # (n3 is cut off)   n1: write 1   1 to n2   (the partition ends)   n3: final read -> null
     source = path.source
     timeline = path.run.timeline
-    if not (path.is_source_known and path.lacks(source, path.read_end_ns)):
+    if not (path.is_lost and path.is_source_known and path.lacks(source, path.read_end_ns)):
         return None
     if _is_lost_later(path):
         return None
-    if leaders := path.run.timeline.describe_rivals((path.origin, source), path.proved_ns):
-        return PathCause(f"{leaders}, and the write never reached {source}")
+    if leaders := timeline.describe_rivals((path.origin, source), path.proved_ns):
+        return FoundCause(f"{leaders}, and the write never reached {source}")
     holders = path.copies(path.proved_ns)
     if path.may_have_relayed and not path.run.replicates(path.origin):
         holders = [node for node in holders if node != path.origin]
@@ -261,7 +263,7 @@ def _discarded(path: WritePath) -> PathCause | None:
     phrase = f"a majority had received the write, but the cluster continued from {source}'s state without it"
     if restarted := _restarted(path, path.read_end_ns):
         phrase += f", after {name_replicas(restarted)} had restarted"
-    return PathCause(phrase, _ADD_ROLES)
+    return FoundCause(phrase, _ADD_ROLES)
 
 
 def _is_lost_later(path: WritePath) -> bool:
@@ -269,8 +271,9 @@ def _is_lost_later(path: WritePath) -> bool:
     return any(path.run.timeline.restart(node, path.read_end_ns, _END_NS) for node in path.holders(path.read_end_ns))
 
 
-def _outdated_quorum(path: WritePath) -> PathCause | None:
+def _outdated_quorum(path: WritePath) -> FoundCause | None:
     """The reader consulted other nodes, but answered before it had heard from any that had the write."""
+    # n1: write 1   n3: read -> null, after a response only from n2
     responders = path.run.responders(path.read, path.reader)
     if not all(path.lacks(node, path.read_end_ns) for node in (path.reader, *responders)):
         return None
@@ -284,10 +287,13 @@ def _outdated_quorum(path: WritePath) -> PathCause | None:
         phrase = (
             f"{path.reader} answered from its own copy {_describe_outage(path) or 'without waiting for a response'}"
         )
-    return PathCause(phrase, kind=NOT_RECEIVED)
+    return FoundCause(phrase, kind=NOT_RECEIVED)
 
 
-def _not_received(path: WritePath) -> PathCause | None:
+def not_received(path: WritePath) -> FoundCause | None:
+    # n1: write 1   1 to n2   n3: read -> null   1 to n3
+    if path.is_lost:
+        return None
     source = path.source
     if not path.is_source_known:
         return _outdated_quorum(path) if path.consulted and path.read.value is None else None
@@ -295,14 +301,14 @@ def _not_received(path: WritePath) -> PathCause | None:
         return None
     action = "answered without the write" if path.heard else "answered from its own copy"
     if outage := _describe_outage(path):
-        return PathCause(f"{source} {action} {outage}", kind=NOT_RECEIVED)
+        return FoundCause(f"{source} {action} {outage}", kind=NOT_RECEIVED)
     if path.lacks(source, path.read_end_ns):
         phrase = f"{source} {action if not path.heard else 'answered'} before the write had reached it"
         if leaders := path.run.timeline.describe_rivals((path.origin, source), path.proved_ns):
             phrase = f"{leaders}, and {phrase}"
-        return PathCause(phrase, kind=NOT_RECEIVED)
+        return FoundCause(phrase, kind=NOT_RECEIVED)
     return (
-        PathCause(f"the write reached {source} only during the {path.read_name}")
+        FoundCause(f"the write reached {source} only during the {path.read_name}")
         if source in path.since_by_holder
         else None
     )
@@ -320,8 +326,9 @@ def _describe_outage(path: WritePath) -> str:
     return f"{'while' if path.read_end_ns <= (fault.ended or path.read_end_ns) else 'after'} it {phrase}"
 
 
-def _after_receipt(path: WritePath) -> PathCause | None:
+def missing_after_receipt(path: WritePath) -> FoundCause | None:
     """The source had received the write before the read."""
+    # n1: write 1   1 to n2   (n2 restarts, or not)   n2: read -> null
     source = path.source
     read_ns = path.read.call_ns
     timeline = path.run.timeline
@@ -341,28 +348,29 @@ def _after_receipt(path: WritePath) -> PathCause | None:
             )
         elif path.current_read and source == path.reader:
             phrase = f"{source} restarted, and temporarily answered from an older state"
-        return PathCause(phrase, path.describe_stops(others), kind=RESTART)
+        return FoundCause(phrase, path.describe_stops(others), kind=RESTART)
     pause = timeline.pause(source, holders[source], holders[source])
     if pause and not path.is_lost and source != path.origin and read_ns <= (pause.ended or read_ns) + JUST_RESUMED_NS:
         line = f"{source} was paused when the write arrived ({pause.fault} #{pause.number}), and may not have read it."
-        return PathCause(f"{source} answered from its own copy after it was paused", line)
+        return FoundCause(f"{source} answered from its own copy after it was paused", line)
     if cause := _between_leaders(path, holders[source]) or _older_arrived_later(path):
         return cause
     if shown:
         line = f"{source} had shown {path.missed.tracer} in a read that began at {seconds(max(shown))}."
-        return PathCause(f"{source} had the write, and went back to an older state", line)
+        return FoundCause(f"{source} had the write, and went back to an older state", line)
     if path.read.result is False and path.read.f == "cas":  # a repeated request is rejected in the current state too
         return None
     if path.is_lost:
         # The source may not have applied the write before the others lost it.
         if any(timeline.restart(node, holders[source], _END_NS) for node in holders):
             return None
-        return PathCause(f"{source} had already received the write, but did not keep it")
-    return PathCause(f"{source} had already received the write, but answered from an older state")
+        return FoundCause(f"{source} had already received the write, but did not keep it")
+    return FoundCause(f"{source} had already received the write, but answered from an older state")
 
 
-def _between_leaders(path: WritePath, arrival_ns: float) -> PathCause | None:
+def _between_leaders(path: WritePath, arrival_ns: float) -> FoundCause | None:
     """The origin and the source both claimed to lead. The write came from the former leader, or went to it."""
+    # (n2 takes over, and n1 still leads)   n1: write 1   1 to n2   n2: read -> null
     source, origin = path.source, path.origin
     source_since = path.run.timeline.leading_since(source, arrival_ns)
     origin_since = path.run.timeline.leading_since(origin, path.origin_ns)
@@ -370,11 +378,12 @@ def _between_leaders(path: WritePath, arrival_ns: float) -> PathCause | None:
         return None
     line = f"{origin} was a leader when it got the write, and {source} was a leader when the write arrived."
     if source_since < origin_since:
-        return PathCause(f"{source} received the write as a former leader, and still lacked it", line)
-    return PathCause(f"{source} had taken over before the write reached it", line)
+        return FoundCause(f"{source} received the write as a former leader, and still lacked it", line)
+    return FoundCause(f"{source} had taken over before the write reached it", line)
 
 
-def _older_arrived_later(path: WritePath) -> PathCause | None:
+def _older_arrived_later(path: WritePath) -> FoundCause | None:
+    # n1: write 1   n1: write 2   2 to n3   1 to n3   n3: read -> 1
     source, older = path.source, path.older
     if older is None:
         return None
@@ -391,7 +400,7 @@ def _older_arrived_later(path: WritePath) -> PathCause | None:
         return None
     again = " again" if message is not copies[0] or source == older.entry else ""
     line = f"The older value {older.tracer} reached {source}{again} from {message.source} at {seconds(message.arrival_ns)}."
-    return PathCause(
+    return FoundCause(
         f"an older value reached {source} after the newer one",
         line,
         [older.for_results(message, path.run.excerpts)],

@@ -7,7 +7,7 @@ import re
 from rashomon.harness.checkers.result import MessageExplanation, TracedMessage
 from rashomon.harness.diagnosis.explanation.packets.carriers import SightedValue
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
-from rashomon.harness.diagnosis.explanation.path_cause import REPEATED_REQUEST, PathCause
+from rashomon.harness.diagnosis.explanation.path_cause import REPEATED_REQUEST, FoundCause
 from rashomon.harness.diagnosis.explanation.traffic import seconds
 
 _SHAPE_WORDS = 8
@@ -24,16 +24,16 @@ def explain_repeated_write(run: RecordedRun, tracer: str) -> MessageExplanation 
     return MessageExplanation("", list(cause.messages), [], cause.phrase, [cause.line or ""], cause_kind=cause.kind)
 
 
-def _resent(run: RecordedRun, tracer: str) -> PathCause | None:
+def _resent(run: RecordedRun, tracer: str) -> FoundCause | None:
     """Say that a client has resent a write, if another operation shows that an attempt has taken effect."""
     if not run.values.reads_of(tracer, float("inf")):
         return None
     write = run.values.write_by_tracer[tracer]
     line = f"p{write.process} sent the {write.f} of {tracer} more than once."
-    return PathCause("a client resent one request", line, kind=REPEATED_REQUEST)
+    return FoundCause("a client resent one request", line, kind=REPEATED_REQUEST)
 
 
-def forwarded_twice(run: RecordedRun, value: SightedValue, first_ns: float, last_ns: float) -> PathCause | None:
+def forwarded_twice(run: RecordedRun, value: SightedValue, first_ns: float, last_ns: float) -> FoundCause | None:
     """Find a second copy of a forwarded request that arrived between two times. A leader's repetitions are no such copies."""
     sent = [message for message in value.messages if message.source == value.entry and message.arrival_ns <= last_ns]
     if len(sent) < 2 or run.values.was_resent(value.tracer) or not run.forwards(value.entry, sent[0].time_ns):
@@ -48,7 +48,7 @@ def forwarded_twice(run: RecordedRun, value: SightedValue, first_ns: float, last
                 f"{value.entry} got the {value.write.f} of {value.tracer} once, and forwarded it twice: it reached "
                 f"{first.target} at {seconds(first.arrival)}, and {second.target} at {seconds(message.arrival_ns)}."
             )
-            return PathCause(f"{value.entry} forwarded one request twice", line, [first, second], REPEATED_REQUEST)
+            return FoundCause(f"{value.entry} forwarded one request twice", line, [first, second], REPEATED_REQUEST)
     return None
 
 

@@ -15,6 +15,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from rashomon.harness.campaign.expectation import anomalies_of
+from rashomon.harness.checkers.diagnosis import Cause
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
@@ -70,7 +71,7 @@ def name_confirmed_step(spec: RunSpec, checks: Sequence[CheckResult], history: S
 
     def explained(finding: Finding) -> Finding:
         step = steps.get(id(finding))
-        return finding if step is None else replace(finding, sentence=_sentence(finding, step, spec))
+        return finding if step is None else _with_cause(finding, step, spec)
 
     return [
         replace(check, findings=[*map(explained, sorted(check.findings, key=lambda finding: id(finding) not in steps))])
@@ -112,7 +113,7 @@ def _period(finding: Finding, step: TriedStep, spec: RunSpec) -> str:
     return ("", _BEING_KILLED, _DOWN, _RESTARTED)[bisect_left(step.fault_times, ended)]
 
 
-def _sentence(finding: Finding, step: TriedStep, spec: RunSpec) -> str:
+def _with_cause(finding: Finding, step: TriedStep, spec: RunSpec) -> Finding:
     headline, _, facts = finding.sentence.partition("\n")
     if template := WORKLOADS[spec.workload.name].record_headlines.get(finding.anomaly):
         headline = template.format(make_system(spec.system.name).record_name)
@@ -122,4 +123,9 @@ def _sentence(finding: Finding, step: TriedStep, spec: RunSpec) -> str:
     cause = step.description
     if period := _period(finding, step, spec):
         cause = f"it was {_OUTCOMES.get(finding.operations[0]['type'], 'sent')} {period.format(step.target)}"
-    return f"{headline.rstrip('.')}: {cause}{retries}.\n{facts}".strip()
+    finding = replace(finding, sentence=f"{headline.rstrip('.')}: {cause}{retries}.\n{facts}".strip())
+    if (diagnosis := finding.diagnosis) is None:
+        return finding
+    kind = diagnosis.cause.kind if diagnosis.cause else ""
+    confirmed = Cause(phrase=f"{cause}{retries}", kind=kind, replicas=[step.target], evidence="step")
+    return replace(finding, diagnosis=replace(diagnosis, cause=confirmed))

@@ -4,7 +4,7 @@
     1000025 reached n1 at 3.684 s. n3 received 1000025 only at 6.726 s, after partition #1.
     n3 returned 1000020 at 3.713 s, and heard from no other replica during that read.
 
-`MissingUpdate` words the second line, as it does for programs. `diagnosis.py` chooses the cause.
+`MissingUpdate` words the second line, as it does for programs. `diagnosis/causes.py` chooses the cause.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from rashomon.harness.checkers.result import MessageExplanation
-from rashomon.harness.diagnosis.explanation.path_cause import RESTART, PathCause
-from rashomon.harness.diagnosis.explanation.path_rules import find_cause
+from rashomon.harness.diagnosis.causes import find_cause
+from rashomon.harness.diagnosis.explanation.path_cause import RESTART, FoundCause
+from rashomon.harness.diagnosis.explanation.path_rules import confirm_restart
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.stored_value import describe_stored_value
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, seconds
@@ -26,7 +27,9 @@ _MAX_LISTED = 3
 
 
 def explain_missed_write(path: WritePath) -> MessageExplanation:
-    cause = find_cause(path) or PathCause("")
+    cause = find_cause(path) or FoundCause("")
+    if cause.kind == RESTART:
+        cause = confirm_restart(path, cause)
     route, messages = _describe_route(path)
     changes = _describe_changes(path) if cause.line is None else cause.line
     files = describe_stored_value(path) if path.is_lost or cause.kind == RESTART else ""
@@ -38,7 +41,9 @@ def explain_missed_write(path: WritePath) -> MessageExplanation:
         )
     shown = [*(path.value.for_results(message, path.run.excerpts) for message in messages), *cause.messages]
     shown.sort(key=lambda message: message.time)
-    return MessageExplanation("", shown, [], cause.phrase, list(filter(None, facts)), cause_kind=cause.kind)
+    replicas = list(dict.fromkeys([path.origin, path.takeover.replica if path.takeover else path.source]))
+    lines = list(filter(None, facts))
+    return MessageExplanation("", shown, [], cause.phrase, lines, cause_kind=cause.kind, cause_replicas=replicas)
 
 
 def _describe_write(path: WritePath) -> str:

@@ -16,9 +16,9 @@ from rashomon.harness.checkers.run.calls import read_calls
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.checkers.run.downtime import takeover_times
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
-from rashomon.harness.diagnosis.damage import period_of_proof
 from rashomon.harness.diagnosis.explanation.request_steps import attribute_findings
 from rashomon.harness.diagnosis.fault_kinds import faults_behind, kind_of_injection, kinds_of_faults, planned_kinds
+from rashomon.harness.diagnosis.record import period_of_proof
 from rashomon.harness.explore.real.coverage import measure_coverage
 from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.load import is_overwhelmed

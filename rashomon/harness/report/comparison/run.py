@@ -10,10 +10,10 @@ from pathlib import Path
 
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.report.comparison.outcomes import ComparedOperation, read_completed_operations
-from rashomon.harness.report.headline import headline, read_causes, why_lost
+from rashomon.harness.report.headline import headline, read_shown_findings, why_lost
 from rashomon.harness.report.narration.narrator import Fields, Line
 from rashomon.harness.report.narration.overview import narrate_overview
-from rashomon.harness.report.run_directory import RunDirectory, read_run_directory
+from rashomon.harness.report.run_directory import DAMAGED_DATA, RunDirectory, read_run_directory
 from rashomon.harness.report.summary import for_display, reason_lines
 from rashomon.harness.report.text import format_date, format_time, name_with_options, plain_text
 from rashomon.harness.report.trace_file import find_protocol, stream_steps
@@ -23,8 +23,6 @@ _MAX_STEPS = 100_000
 _MAX_TRACED_OPERATIONS = 200
 """A run with more operations is shown without its messages, which could not be attributed to operations by eye."""
 _MAX_NAMED_OPTIONS = 3
-_DAMAGED_DATA = (AttributeError, KeyError, RecursionError, TypeError, ValueError)
-"""The exceptions that narrating can raise if the fields of a stored event are missing or have the wrong type."""
 
 
 @dataclass(frozen=True)
@@ -54,7 +52,7 @@ class ComparedRun:
 def read_compared_run(directory: Path) -> ComparedRun:
     """Read a run directory for a comparison. Raises `BadInput` if the directory contains symbolic links."""
     run = read_run_directory(directory)
-    result, causes, system = for_display(run.results), read_causes(run), run.results.system
+    result, shown, system = for_display(run.results), read_shown_findings(run), run.results.system
     warnings = list(run.problems)
     if result.interrupted:
         warnings.append("The run was interrupted.")
@@ -66,11 +64,11 @@ def read_compared_run(directory: Path) -> ComparedRun:
         steps = []
     try:
         events = _narrate(run, steps, warnings)
-        why = why_lost(causes.findings[0], steps) if causes.findings else ""
-    except _DAMAGED_DATA:
+        why = why_lost(shown.findings[0], steps) if shown.findings else ""
+    except DAMAGED_DATA:
         warnings.append("The events cannot be shown, because the history or the trace is damaged.")
         events, why = [], ""
-    title = result.headline or headline(result, causes).text
+    title = result.headline or headline(result, shown).text
     return ComparedRun(
         directory=directory,
         case=result.case,

@@ -126,11 +126,14 @@ class FindingView:
     crash: CrashEvidence | None = field(default=None, kw_only=True)
     served_by: str | None = field(default=None, kw_only=True)
     """The replica that responded to the stale read. None for other anomalies, and if that read or replica is unknown."""
+    missed_write: DisplayedOperation | None = field(default=None, kw_only=True)
+    has_other_key: bool = field(default=False, kw_only=True)
+    """Whether a read returned a value that was written only to another key."""
     explanation: str = ""
     """What the messages behind a finding about a program show, or why a value cannot be followed."""
     cause: str = ""
     facts: Sequence[str] = ()
-    """The lines about the path of the value in recorded traffic. `cause` is what they show."""
+    """The lines about the path of the value in recorded traffic."""
 
     @property
     def lines(self) -> FindingLines:
@@ -177,6 +180,7 @@ def _view(
     has_one_key = all(operation.key == key_text and not operation.is_transaction for operation in proof)
     same_key = [operation for operation in operations if operation.key == key_text] if has_one_key else []
     reader = finding.omission.node if finding.omission and finding.anomaly == "stale read" else None
+    write = finding.diagnosis.write if finding.diagnosis else None
     explanation = finding.explanation or MessageExplanation("", [], [])
     return FindingView(
         number=number,
@@ -190,7 +194,9 @@ def _view(
         ended=ended,
         picture=render_picture(proof, same_key, faults) if proof else None,
         explanation=plain_text(explanation.summary),
-        cause=plain_text(explanation.cause),
+        cause=plain_text(finding.cause),
+        missed_write=next((operation for operation in proof if operation.index == write is not None), None),
+        has_other_key=finding.other_key is not None,
         crash=finding.crash,
         served_by=plain_text(reader, 80) if reader else None,
         facts=as_sentences(explanation.facts),

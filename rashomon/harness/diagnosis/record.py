@@ -1,0 +1,175 @@
+"""Computes the `Diagnosis` of each finding: its guarantee, the faults that it can depend on, and its cause."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any
+
+from rashomon.harness.campaign.expectation import anomaly_name
+from rashomon.harness.checkers.diagnosis import Cause, Diagnosis
+from rashomon.harness.checkers.guarantees import LOSSES, MISSING_WRITE, READS_CURRENT, WRITES_KEPT, guarantee_of
+from rashomon.harness.checkers.linearizable import Linearizable
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA
+from rashomon.harness.checkers.run.liveness import CRASHED
+from rashomon.harness.diagnosis.causes import Proof, find_cause, is_lasting
+from rashomon.harness.diagnosis.explanation.path_cause import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
+from rashomon.harness.diagnosis.fault_kinds import NETWORK, faults_behind, in_order, kinds_of_injections, stops_all
+from rashomon.harness.diagnosis.fault_suspects import FaultSuspects
+from rashomon.harness.diagnosis.timeline import Timeline
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.workloads import WORKLOADS
+
+_LOW_COUNTER = "counter too low"
+
+
+@dataclass(frozen=True)
+class RunEvidence:
+    """What a run has recorded, apart from its findings."""
+
+    history: Sequence[Event]
+    faults: Sequence[RecordedInjection]
+    timeline: Timeline
+    replicas: Sequence[str]
+    has_transactions: bool = False
+    has_unreliable_network: bool = False
+    trusts_timeline: bool = True
+    """False for programs and for the steps of a request. Only their messages, or a confirmed step, show a cause."""
+
+    @classmethod
+    def of(
+        cls,
+        spec: RunSpec,
+        history: Sequence[Event],
+        faults: Sequence[RecordedInjection],
+        statuses: Sequence[dict[str, Any]] = (),
+    ) -> RunEvidence:
+        return cls(
+            history,
+            faults,
+            Timeline.read(statuses, faults, history),
+            spec.replica_names,
+            WORKLOADS[spec.workload.name].has_transactions(),
+            spec.simulation.is_unreliable,
+            not (spec.cluster_kind.runs_programs or spec.has_request_steps),
+        )
+
+
+def diagnose(checks: Sequence[CheckResult], run: RunEvidence) -> list[CheckResult]:
+    """Return the checks with a diagnosis for each finding. A finding that has one keeps it."""
+    if all(finding.diagnosis for check in checks for finding in check.findings):
+        return list(checks)
+    diagnoser = _Diagnoser(checks, run)
+
+    def diagnosed(check: CheckResult, finding: Finding) -> Finding:
+        return replace(finding, diagnosis=finding.diagnosis or diagnoser.diagnose(check, finding))
+
+    return [replace(check, findings=[diagnosed(check, finding) for finding in check.findings]) for check in checks]
+
+
+def shows_damage(check: CheckResult) -> bool:
+    """Return whether the findings of a check are violations, or would be if the run had waited for the missing data."""
+    return check.verdict == "violation" or (check.verdict == "unknown" and check.unmet == WAITED_FOR_DATA)
+
+
+class _Diagnoser:
+    def __init__(self, checks: Sequence[CheckResult], run: RunEvidence) -> None:
+        self._run = run
+        self._is_ordered = any(check.checker == Linearizable.name for check in checks)
+        findings = [(check, finding) for check in filter(shows_damage, checks) for finding in check.findings]
+        self._lost_keys = {
+            key for check in checks if check.gone for key in check.statistics.get("gone", {}).get("by_key", ())
+        }
+        self._proves_loss = any(finding.anomaly in (*LOSSES, MISSING_WRITE) for _, finding in findings)
+        stale_reads = [finding for check, finding in findings if self._guarantee(check, finding) == READS_CURRENT]
+        self._stale_reads = [read for read in stale_reads if not (read.caused_by or read.key in self._lost_keys)]
+        losses = [finding for _, finding in findings if is_lasting(finding)]
+        losses += [read for read in stale_reads if read.key in self._lost_keys]
+        self._suspects = FaultSuspects(run.history, run.replicas, losses)
+
+    def diagnose(self, check: CheckResult, finding: Finding) -> Diagnosis:
+        run = self._run
+        guarantee = self._guarantee(check, finding)
+        proof = Proof(finding, run.timeline, partial(self._suspects.reads_of_change, finding))
+        cause = self._cause(proof, guarantee)
+        first_ns, last_ns = period_of_proof(finding)
+        faults = self._suspects.narrow(finding, faults_behind(run.faults, first_ns, last_ns))
+        # write 1   read -> 1   read -> null   write 2   final read -> 1
+        # If no finding proves that 2 is lost, the stale read stands for that loss, but its cause is not that of the loss.
+        is_on_lost_key = guarantee == READS_CURRENT and finding.key in self._lost_keys
+        stands_for_loss = is_on_lost_key and not self._proves_loss
+        if stands_for_loss or self._may_be_stale_at_first(finding, has_faults=bool(faults)):
+            possible = self._suspects.narrow(finding, faults_behind(run.faults, first_ns, math.inf))
+            if cause and (stands_for_loss or possible != faults):
+                cause = replace(cause, kind="")
+            faults = possible
+        return Diagnosis(
+            anomaly=anomaly_name(check.checker, finding.anomaly),
+            guarantee=WRITES_KEPT if stands_for_loss else guarantee,
+            is_effect=self._proves_loss if is_on_lost_key else bool(finding.caused_by),
+            write=proof.write.get("index"),
+            read=proof.read.get("index"),
+            acknowledged_ns=proof.acknowledged_ns,
+            takeover_ns=next((takeover.noticed_ns for takeover in proof.takeovers(proof.write.get("call"))), None),
+            faults=in_order([*kinds_of_injections(faults), *([NETWORK] if run.has_unreliable_network else [])]),
+            fault_numbers=[fault.number for fault in faults],
+            were_all_down=any(stops_all(fault, run.replicas) for fault in faults),
+            cause=cause,
+        )
+
+    def _guarantee(self, check: CheckResult, finding: Finding) -> str:
+        anomaly = anomaly_name(check.checker, finding.anomaly)
+        if anomaly == _LOW_COUNTER:  # it has the same name whether the adds are lost or late
+            return READS_CURRENT if self._is_ordered else WRITES_KEPT
+        return guarantee_of(anomaly, self._run.has_transactions)
+
+    def _cause(self, proof: Proof, guarantee: str) -> Cause | None:
+        finding = proof.finding
+        explanation = finding.explanation
+        if explanation is None or not (explanation.cause or explanation.facts):
+            found = find_cause(proof) if self._run.trusts_timeline else None
+            if found is None:
+                return None
+            return Cause(phrase=found.phrase, kind=found.kind, replicas=list(found.replicas), evidence="timeline")
+        # For a stale read, it does not matter why the write had not reached the replica. For a loss, only that matters.
+        kind = explanation.cause_kind
+        if not explanation.cause or (kind == NOT_RECEIVED and is_lasting(finding)):
+            return None
+        if guarantee == READS_CURRENT:
+            kind = NOT_RECEIVED if kind in (TOO_FEW_COPIES, ELECTION) else kind
+        elif kind == NOT_RECEIVED:
+            kind = ""
+        evidence = "failed start" if finding.replica_exit else "path"
+        return Cause(phrase=explanation.cause, kind=kind, replicas=explanation.cause_replicas, evidence=evidence)
+
+    def _may_be_stale_at_first(self, finding: Finding, has_faults: bool) -> bool:
+        """Return whether the proof of a loss ends with a read that may only have been stale.
+
+        n1: write 1   n2: read -> null   (all replicas are killed)   final read -> null       the kill can be the cause
+        """
+        if not (is_lasting(finding) and finding.operations):
+            return False
+        if _misses_own_operation(finding):
+            return any(map(_misses_own_operation, self._stale_reads))
+        return bool(self._stale_reads) or not has_faults
+
+
+def period_of_proof(finding: Finding) -> tuple[float, float]:
+    end = math.inf if finding.prefix_end is None else finding.prefix_end
+    calls = [operation["call"] for operation in finding.operations if operation.get("call") is not None]
+    if not calls:
+        return end if finding.anomaly == CRASHED else 0, end
+    returns = [operation.get("return") or 0 for operation in finding.operations]
+    return min(calls), max(*calls, *returns)
+
+
+def _misses_own_operation(finding: Finding) -> bool:
+    """Return whether the replica that served the last operation of a proof had also served an earlier one."""
+    operations = sorted(finding.operations, key=lambda operation: operation.get("call") or 0)
+    replicas = [operation.get("replica") for operation in operations]
+    return bool(replicas) and replicas[-1] in replicas[:-1]
