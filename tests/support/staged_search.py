@@ -10,7 +10,7 @@ from rashomon.harness.explore.real.resume import new_state, save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import make_subjects
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
+from rashomon.harness.run_result import GuaranteeTest, RunGuarantees, RunResult
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.runs.product_version import product_versions
 from rashomon.harness.systems.by_name import make_system
@@ -86,6 +86,10 @@ class StagedSearch:
         outcome = violation(damage("replica crashed", "crash"), folder=str(run), sentences={0: sentence})
         self._record(0, outcome)
         return run
+
+    def add_run(self, result: RunResult) -> None:
+        """Add a run that has been executed, with its own damage."""
+        self._record(0, violation(*result.guarantees.damage, folder=str(result.directory)))
 
     def analyze(self) -> Analysis:
         return analyze_search(self.search, self.directory, [], [])

@@ -97,7 +97,7 @@ class _Diagnoser:
         guarantee = self._guarantee(check, finding)
         proof = Proof(finding, run.timeline, partial(self._suspects.reads_of_change, finding))
         cause = self._cause(proof, guarantee)
-        first_ns, last_ns = period_of_proof(finding)
+        first_ns, last_ns = _period_of_proof(finding)
         faults = self._suspects.narrow(finding, faults_behind(run.faults, first_ns, last_ns))
         # write 1   read -> 1   read -> null   write 2   final read -> 1
         # If no finding proves that 2 is lost, the stale read stands for that loss, but its cause is not that of the loss.
@@ -159,7 +159,7 @@ class _Diagnoser:
         return bool(self._stale_reads) or not has_faults
 
 
-def period_of_proof(finding: Finding) -> tuple[float, float]:
+def _period_of_proof(finding: Finding) -> tuple[float, float]:
     end = math.inf if finding.prefix_end is None else finding.prefix_end
     calls = [operation["call"] for operation in finding.operations if operation.get("call") is not None]
     if not calls:

@@ -17,8 +17,7 @@ from rashomon.harness.checkers.run.client_errors import OVERLOAD
 from rashomon.harness.checkers.run.downtime import takeover_times
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.diagnosis.explanation.request_steps import attribute_findings
-from rashomon.harness.diagnosis.fault_kinds import faults_behind, kind_of_injection, kinds_of_faults, planned_kinds
-from rashomon.harness.diagnosis.record import period_of_proof
+from rashomon.harness.diagnosis.fault_kinds import kinds_of_faults, planned_kinds
 from rashomon.harness.explore.real.coverage import measure_coverage
 from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.load import is_overwhelmed
@@ -34,7 +33,7 @@ from rashomon.harness.history.operations import pair_events
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
-from rashomon.harness.run_result import Damage, RunResult
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -71,7 +70,8 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     if case.ballast_mib:
         outcome = replace(outcome, ballast=BallastRecord.in_history(history))
     if trial.choice.stages:
-        suspected = {item.finding: _injections_behind(item, result) for item in damage}
+        diagnoses = {item.finding: result.findings[item.finding].diagnosis for item in damage}
+        suspected = {index: diagnosis.fault_numbers for index, diagnosis in diagnoses.items() if diagnosis}
         outcome = replace(outcome, suspected_injections=suspected)
     if case.nemesis.point_streams:
         suspects = {item.finding: suspects_of(_proofs_like(item.finding, result), result.injections) for item in damage}
@@ -125,11 +125,6 @@ def _with_measurements(
         setup_seconds=result.seconds.setup or 0.0,
         coverage=outcome.coverage and measure_coverage(case, result.injections, writes),
     )
-
-
-def _injections_behind(damage: Damage, result: RunResult) -> list[int]:
-    faults = faults_behind(result.injections, *period_of_proof(result.findings[damage.finding]))
-    return [fault.number for fault in faults if kind_of_injection(fault) in damage.faults]
 
 
 def _proofs_like(index: int, result: RunResult) -> list[Finding]:
