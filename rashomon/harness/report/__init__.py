@@ -8,6 +8,9 @@ run that failed, was interrupted or never started.
 
 Design decisions:
 
+**A report works out no cause.** Headlines, groups and JUnit files print the `Diagnosis` that is stored with each
+finding (see `diagnosis/`). `RunDirectory` supplies it for older runs.
+
 **The consistency report is no second verdict.** Each run stores which guarantees it could have seen violated under
 which faults, and which guarantee each finding violates. Every table adds up these records, so a page needs no history,
 and cannot contradict the exit code. One list of rules (`diagnosis/held_rules.py`) decides what earns a cell, and provides

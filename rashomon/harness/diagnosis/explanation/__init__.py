@@ -1,6 +1,7 @@
 """Explains findings with the messages between the nodes: the trace of programs, or the recorded traffic of real replicas.
 
 A system chooses its own messages, so their meaning is unknown. An explanation states only what the messages show.
+It is evidence for a finding's diagnosis (`../record.py`), from which reports take the cause.
 
 - `findings.py` adds a `MessageExplanation` to the findings of a run. Start there.
 - `traffic.py` has the messages, and the fate of each.
@@ -18,12 +19,12 @@ For real replicas, and servers in virtual time:
 - `written_values.py` finds the write that a finding has missed, and `packets/` the messages with its value.
 - `write_path.py` knows who had the write when, and `value_path.py` describes that.
 - `stored_value.py` knows which files had the write at a kill.
-- `path_rules.py` tells the causes apart. `path_cause.py` lists their kinds.
+- `path_rules.py` has the rules of `../causes.py` that read the path. `path_cause.py` lists the kinds of cause.
 - `repeated_writes.py` explains a write that took effect twice, and `failed_starts.py` a crash during a restart.
 
 `request_steps.py` explains the findings about an application instead, with the step of a request that caused them.
 
-A headline names a cause only if it made the difference. An early acknowledgment is not named if a majority had the
+A rule names a cause only if it made the difference. An early acknowledgment is not named if a majority had the
 write before the read, and an outdated copy does not explain why a write is gone. For a lost write, the lines may
 therefore describe a later read than the proof does. Of several proofs of the same damage, the best explained comes
 first.
