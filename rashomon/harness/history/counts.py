@@ -121,6 +121,8 @@ class Counts:
     renamed_files: list[str] = field(default_factory=list)
     """Those of them whose rename was not synced, and was not undone."""
 
+    __iter__ = None  # otherwise Python would iterate through `__getitem__`, without an end
+
     def __getitem__(self, name: str) -> int:
         return self.by_name.get(name, 0)
 

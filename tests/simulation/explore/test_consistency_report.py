@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import pytest
 
+from rashomon.harness.diagnosis.cell_evidence import PHRASE_BY_ZERO
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
+from rashomon.harness.history.counts import MISSED_WRITES, WRITES_DURING
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.simulation.explore.exploration import CaseResult
 from rashomon.simulation.explore.simulate_and_check import explore_run
 from rashomon.simulation.selftest.cases import cases
 
 MAX_RUNS = 60
+NO_WRITE = "no write"
 FOCUSES = [None, None, ("kill", "all"), None, ("pause", "one"), None, ("kill", "one")]
 CASES = [case for case in cases() if case.sort in ("correct", "limit")]
 FIRST_PROMISES = {case.protocol: case for case in reversed(CASES) if case.sort == "correct"}
@@ -39,15 +42,21 @@ def with_single_fault(spec, fault, target):
 
 
 def without_untestable(cells, spec):
-    """Return the expected states, with `not tested` for the cells that the faults of a case cannot earn."""
-    untestable = set()
+    """Return the expected states, with `not tested` or `no write` for the cells that the faults of a case cannot earn."""
+    states = {}
     if "partition" not in spec.allowed_faults:  # delays leave no writes to catch up on
-        untestable.add(("replicas recover", "network"))
+        states["replicas recover", "network"] = NO_WRITE
     if with_single_fault(spec, "kill", "all") is spec:
-        untestable.add(("writes are kept", "crash"))
-    if spec.system.name == "two-phase-commit":  # it needs all replicas, which the short simulated outages do not prove
-        untestable |= {("replicas recover", "pause"), ("replicas recover", "crash"), ("reads are current", "pause")}
-    return {cell: "not tested" if cell in untestable and state == "held" else state for cell, state in cells.items()}
+        states["writes are kept", "crash"] = "not tested"
+    if spec.system.name == "two-phase-commit":  # it needs all replicas
+        blocked = [("replicas recover", "pause"), ("replicas recover", "crash"), ("reads are current", "pause")]
+        states |= dict.fromkeys(blocked, NO_WRITE)
+    return {cell: states.get(cell, state) if state == "held" else state for cell, state in cells.items()}
+
+
+def state_of(cell):
+    has_no_write = any(PHRASE_BY_ZERO[name] in cell.thin for name in (MISSED_WRITES, WRITES_DURING))
+    return NO_WRITE if has_no_write else cell.state
 
 
 def explore_until(case, is_complete):
@@ -58,7 +67,9 @@ def explore_until(case, is_complete):
         spec = with_single_fault(case.spec, *focus) if focus else case.spec
         result.add(seed, explore_run(spec, seed))
         table = result.consistency_table()
-        states = {(row.guarantee, cell.faults): cell.state for row in table.rows for cell in row.cells} if table else {}
+        states = (
+            {(row.guarantee, cell.faults): state_of(cell) for row in table.rows for cell in row.cells} if table else {}
+        )
         if is_complete(states):
             return states
     raise AssertionError(f"incomplete after the seeds 1 to {MAX_RUNS}: {states}")

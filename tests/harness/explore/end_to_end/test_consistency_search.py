@@ -61,13 +61,14 @@ def test_a_loss_is_listed_above_a_stale_read_and_stops_counting_after_its_fix(tm
     assert output.rindex(f"finding {number}: lost write") < output.rindex("finding 1: ")
     assert output.count("`consistency: eventual`") == 1
     assert output.count("The final reads of this run") == 1  # for the loss, and not for the stale read
-    assert cells["writes are kept", "network"]["text"] == "not tested"  # only one replica has been cut off
+    (kept,) = [row["cells"] for row in document["consistency"][0]["rows"] if row["guarantee"] == "writes are kept"]
+    assert "the leader may have been spared" in kept[1]["thin"]  # only one replica has been cut off
     assert cells["writes are kept", "pause"]["text"] == "not tested"
     loss = cells["writes are kept", "crash"]
     assert loss["text"] == f"finding {number}"
     assert (tmp_path / "results/campaign" / loss["run"] / "report.html").is_file()
-    markdown = Path(tmp_path, document["summary"]).read_text("utf-8").replace("held (thin)", "held")
-    assert f"| writes are kept | held | not tested | not tested | finding {number} |" in markdown
+    markdown = Path(tmp_path, document["summary"]).read_text("utf-8")
+    assert f" | held (thin) | not tested | finding {number} |" in markdown
 
     document, _, output = explore(tmp_path, 2)  # the runs that failed before
     assert f"data is missing, as in finding {number}" in output

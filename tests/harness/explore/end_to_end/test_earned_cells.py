@@ -13,7 +13,9 @@ import sys
 
 import pytest
 
+from rashomon.harness.diagnosis.cell_evidence import PHRASE_BY_ZERO
 from rashomon.harness.diagnosis.fault_kinds import USUAL_KINDS
+from rashomon.harness.history.counts import LASTING_OVERWRITES, LEADER_HITS, MISSED_WRITES, WRITES_DURING
 from tests.support import opening_search
 from tests.support.flawed_designs import Design, generate
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES
@@ -22,6 +24,8 @@ from tests.support.wired import require_networks, require_strace
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 STORES = int(os.environ.get("RASHOMON_FLAWED_STORES", "4"))
+FILLED = (LEADER_HITS, MISSED_WRITES, WRITES_DURING, LASTING_OVERWRITES)
+"""The counts that the opening runs must bring above zero."""
 BUDGET = {"duration_seconds": 8, "clients": {"concurrency": 6, "rate_per_second": 100}}
 
 
@@ -41,6 +45,7 @@ def assert_all_held(cells, reads="held"):
     expected = {WRITES: "held", DELETES: "held", RECOVERY: "held", READS: reads}
     usual = {(guarantee, kind): state for guarantee, state in expected.items() for kind in USUAL_KINDS}
     assert {cell: cells[cell]["state"] for cell in usual} == usual
+    assert not [(cell, zero) for cell in usual for zero in FILLED if PHRASE_BY_ZERO[zero] in cells[cell]["thin"]]
 
 
 @pytest.mark.parametrize("seed", range(STORES))

@@ -60,7 +60,7 @@ def test_the_fault_hits_the_leader(run):
 
 
 def test_the_results_record_that_the_leader_was_hit(run):
-    assert (run.result.guarantees.leaders, run.result.guarantees.hits) == (["leader"], {"network": ["leader"]})
+    assert (run.result.guarantees.leaders, run.result.guarantees.met["network"]["leader hit"]) == (["leader"], 1)
 
 
 def test_most_writes_are_sent_to_the_leader_before_the_fault(run):
