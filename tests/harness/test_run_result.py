@@ -53,6 +53,13 @@ def test_a_result_has_its_verdict_findings_and_report(result: RunResult) -> None
     assert result.report.is_file()
 
 
+@pytest.mark.slow
+def test_a_run_counts_each_success_under_a_role_and_shows_the_table(result: RunResult) -> None:
+    assert result.counts and result.counts.successes() == result.operations.ok
+    assert "leader" in result.counts.total
+    assert '<table class="counts">' in result.report.read_text("utf-8")
+
+
 @pytest.mark.parametrize(("system", "verdict"), first_is_fast([("raft", "unknown"), ("other", "valid")]))
 def test_a_run_with_a_client_that_failed_its_check_is_not_valid(tmp_path: Path, system: str, verdict: str) -> None:
     cases = parse_campaign({**yaml.safe_load(CAMPAIGN), "checks": {}, "minimum_operations": 1}, Path("campaign.yaml"))

@@ -40,7 +40,7 @@ def print_consistency(out: Console, tables: Sequence[ConsistencyTable], names_sy
         for state, names, text in table.reasons:
             print_indented(out, f"[{_STYLE_BY_STATE[state]}]{state}[/]: {escape(f'{names}. {text}')}", "  ")
         if table.never_met:
-            print_indented(out, f"[dim]never occurred[/]: {escape(visible(' '.join(table.never_met)))}", "  ")
+            print_indented(out, f"[dim]not covered[/]: {escape(visible(' '.join(table.never_met)))}", "  ")
 
 
 def _cell_text(cell: Cell) -> Text:

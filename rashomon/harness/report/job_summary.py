@@ -89,7 +89,7 @@ class JobSummary:
             headings = [literal(table.system), *table.columns]
             blocks.append(markdown_table(headings, ([*map(literal, line)] for line in lines)))
             remarks = [*(f"thin: {sentence}" for sentence in table.thin_cells), *map(str, table.reasons)]
-            remarks += [f"never occurred: {' '.join(table.never_met)}"] if table.never_met else []
+            remarks += [f"not covered: {' '.join(table.never_met)}"] if table.never_met else []
             if remarks:
                 blocks.append("\n".join(f"- {prose(remark)}" for remark in remarks))
         if notes := self.notes[:limit]:

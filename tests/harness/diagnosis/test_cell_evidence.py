@@ -284,5 +284,5 @@ def test_the_markdown_marks_thin_evidence_and_names_what_never_occurred():
     markdown = JobSummary(
         "title", consistency=[table_of(held(by_name={"dequeue": 0, counts.TAKEOVERS: 0}))]
     ).as_markdown("done")
-    assert "held (thin)" in markdown and "never occurred: all guarantees: no other replica took over." in markdown
+    assert "held (thin)" in markdown and "not covered: all guarantees: no other replica took over." in markdown
     assert "thin" not in JobSummary("title", consistency=[table_of(held())]).as_markdown("done")

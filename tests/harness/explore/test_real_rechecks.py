@@ -30,6 +30,7 @@ from rashomon.harness.history import counts
 from rashomon.harness.history.counts import MIB, Counts
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
+from tests.harness.diagnosis.test_cell_evidence import isolated_primary
 from tests.support.search_runs import choice_of
 
 CHOICE = choice_of({"partition": {}}, {"pause": {}}, seed=7)
@@ -152,6 +153,26 @@ def lacking(needed, met, guarantee=WRITES_KEPT, control="absent"):
     (reason,) = earlier.inconclusive_by_reason or ["the faults met , unlike those of the finding"]
     assert earlier.valid != bool(earlier.inconclusive_by_reason)
     return re.fullmatch("the faults met (.*), unlike those of the finding", reason)[1]
+
+
+def isolation_of_primary(writers, loses):
+    run = isolated_primary(writers)
+    run.finish({"a": 1} | {f"at {replica}": None if loses and replica == "n1" else 2 for replica in writers})
+    return run.guarantees()
+
+
+@pytest.mark.parametrize(
+    ("writers", "reasons"),
+    [
+        pytest.param(["n1"], ["the faults met no takeover, unlike those of the finding"], id="a longer timeout"),
+        pytest.param(["n2"], [], id="the isolated primary rejects writes"),
+    ],
+)
+def test_the_repeat_of_a_loss_in_a_failover_needs_a_failover(writers, reasons):
+    (damage,) = isolation_of_primary(["n1", "n2"], loses=True).damage
+    earlier = earlier_loss(damage, met=damage.met)
+    repeat(earlier, replace(VALID, guarantees=isolation_of_primary(writers, loses=False)))
+    assert list(earlier.inconclusive_by_reason) == reasons
 
 
 HOLE = {"hole in a file": 1, counts.WRITTEN_BYTES: 20 * MIB}

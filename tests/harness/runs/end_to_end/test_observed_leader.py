@@ -63,6 +63,11 @@ def test_the_results_record_that_the_leader_was_hit(run):
     assert (run.result.guarantees.leaders, run.result.guarantees.met["network"]["leader hit"]) == (["leader"], 1)
 
 
+def test_the_counts_show_that_another_replica_took_over(run):
+    (row,) = run.result.counts.faults
+    assert row.takeovers == 1 and row.during["n2"]["write"] > 0
+
+
 def test_most_writes_are_sent_to_the_leader_before_the_fault(run):
     early = Counter(event["type"] for event in run.writes if event["time"] < run.fault.begun_at)
     assert early["ok"] > early.total() / 2
