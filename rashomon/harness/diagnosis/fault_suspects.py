@@ -22,7 +22,7 @@ Faults = Sequence[RecordedInjection]
 
 
 class FaultSuspects:
-    """Narrows down the faults behind the findings of a run. The history is read only if they are of several kinds."""
+    """Narrows down the faults behind the findings of a run. The history is read only when a rule needs it."""
 
     def __init__(self, history: Sequence[Event], replicas: Sequence[str], losses: Sequence[Finding]) -> None:
         self._history = history
@@ -34,6 +34,7 @@ class FaultSuspects:
         if len(kinds_of_injections(faults)) < 2:
             return faults
         if finding.anomaly == NO_PROGRESS:
+            # (partition)   write 1   read -> 1   (kill)   nothing succeeds       only the kill remains
             return _not_over_by(faults, self._last_progress_ns(finding.prefix_end or math.inf)) or faults
         cause = finding.explanation.cause_kind if finding.explanation else ""
         if cause == RESTART or cause.startswith(FAILED_START):
@@ -46,9 +47,11 @@ class FaultSuspects:
         if cause == TOO_FEW_COPIES:
             failovers = failovers or [fault for fault in early if change.replica in fault.targets]
         if _not_over_by(failovers, seen_ns) and (cause == TOO_FEW_COPIES or not self._has_other_loss(faults)):
+            # (n1 is cut off)   n1: write 1   (the partition ends)   (kill)   final read -> null
             # The change may have been rolled back, and no replica has shown that it still existed at a later fault.
             healed_ns = max(fault.ended or math.inf for fault in failovers)
             return [fault for fault in faults if fault.begun_at <= healed_ns]
+        # write 1   (pause)   read -> 1   (kill)   final read -> null       only the kill remains
         # A restart of some replicas can destroy their copies while the others still serve the change.
         harmless = (fault for fault in faults if _keeps_state(fault) or stops_all(fault, self._replicas))
         survived = [fault for fault in harmless if fault not in early and not _not_over_by([fault], seen_ns)]

@@ -132,7 +132,9 @@ class _Diagnoser:
         finding = proof.finding
         explanation = finding.explanation
         if explanation is None or not (explanation.cause or explanation.facts):
-            found = find_cause(proof) if self._run.trusts_timeline else None
+            # Other anomalies, such as a wrong order, have explanations that need no missed write.
+            is_covered = is_lasting(finding) or finding.anomaly == "stale read" or self._run.has_transactions
+            found = find_cause(proof) if is_covered and self._run.trusts_timeline else None
             if found is None:
                 return None
             return Cause(phrase=found.phrase, kind=found.kind, replicas=list(found.replicas), evidence="timeline")

@@ -18,7 +18,6 @@ from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED
 from rashomon.harness.checkers.text.finding_lines import is_invariant
 from rashomon.harness.checkers.text.other_keys import OTHER_KEY
-from rashomon.harness.diagnosis.fault_timeline import read_roles
 from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.history.events import last_time
@@ -122,7 +121,7 @@ def read_shown_findings(
     faults = find_injections(run.events)
     views = read_findings(run.results.checks, operations, faults, end)
     findings = [views[index] for index in numbers or worst_first(run.results)[:_MAX_FINDINGS]]
-    timeline = Timeline(read_roles(run.statuses, end, faults), faults)
+    timeline = Timeline.read(run.statuses, faults, run.events)
     return ShownFindings(findings, timeline, faults, end, run.has_request_steps)
 
 

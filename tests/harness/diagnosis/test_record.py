@@ -163,6 +163,11 @@ def test_a_takeover_explains_a_stale_read_only_at_the_new_leader(run, reader, is
     assert cause_of(run, anomaly="stale read") == (cause if is_named else None)
 
 
+def test_a_takeover_does_not_explain_a_wrong_order(run):
+    lose_in_a_failover(run)
+    assert cause_of(run, anomaly="order reversed") is None
+
+
 # ---- cut links and pauses
 
 
@@ -253,7 +258,7 @@ def cause_of_transactions(run, *transactions):
         for replica, time, step, outcome in transactions
     ]
     result = CheckResult("isolation", "violation", "", [Finding("isolation", "read skew", "", operations=operations)])
-    return diagnose([result], evidence_of(run))[0].findings[0].cause
+    return diagnose([result], replace(evidence_of(run), has_transactions=True))[0].findings[0].cause
 
 
 @pytest.mark.parametrize(

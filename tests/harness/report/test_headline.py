@@ -36,7 +36,7 @@ def read(*findings, checker="linearizable"):
 
 def show(checks, roles=(), faults=()):
     timeline = Timeline(roles, faults)
-    checks = diagnose(checks, RunEvidence((), faults, timeline, ("n1", "n2", "n3")))
+    checks = diagnose(checks, RunEvidence((), faults, timeline, ("n1", "n2", "n3"), has_transactions=True))
     return ShownFindings(read_findings(checks, (), (), 10), timeline, faults)
 
 
