@@ -3,6 +3,8 @@
 procfile.py        splits the file into its commands, where bash would
 discovery.py       repeats the trial until it has nothing more to learn, and finds the data of earlier starts
 trial.py           runs the lines once, and finds out which are replicas, and on which ports they listen
+line_processes.py  observes the processes and the ports of the lines in that trial
+line_errors.py     words the errors of that trial
 lessons.py         what one trial passes to the next
 trial_input.py     the standard input of a line in that trial
 whole_clusters.py  proposes a line for each server that one script starts

@@ -23,24 +23,23 @@ from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.clusters import failed_starts, replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
-from rashomon.harness.clusters.executables.listening_ports import Listener
 from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.private_views.views import STEPS
 from rashomon.harness.clusters.waiting import WaitNotices, wait_until
 from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.client import Client
-from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.start_lines.commands import commands_of
 from rashomon.harness.systems.start_lines.env_file import read_env_file
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, replica_lines
 from rashomon.harness.systems.start_lines.scripts import LineScript, line_programs
-from rashomon.harness.systems.start_lines.system import as_own_user, hint_for_failed_line
+from rashomon.harness.systems.start_lines.system import as_own_user
 from rashomon.harness.systems.system import System
-from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact
 from rashomon.start_files import erlang
 from rashomon.start_files.lessons import Lessons, NewLesson
+from rashomon.start_files.line_errors import REDIRECTION, LineErrors, abridged
+from rashomon.start_files.line_processes import CpuActivity, TrialProcesses
 from rashomon.start_files.procfile import CONSOLE_ADVICE, PastedLine, env_file_of, separate_commands
 from rashomon.start_files.trial_input import TrialInput
 from rashomon.start_files.whole_clusters import SeveralServers, has_listening_child, line_of_server
@@ -48,9 +47,8 @@ from rashomon.start_lines.data_paths import ChangedPaths
 from rashomon.start_lines.executables.neighbors import SOCKET_USE, ReplicaUsage
 from rashomon.start_lines.network import SharedLocalhost
 from rashomon.start_lines.order import RETRY_SECONDS
-from rashomon.start_lines.repeated_starts import CHANGING_VALUE_ADVICE, OfflineStarts
-from rashomon.start_lines.servers import ListeningProcess, find_server
-from rashomon.start_lines.steps import HeldReplica, Neighbors, is_own_process
+from rashomon.start_lines.repeated_starts import OfflineStarts
+from rashomon.start_lines.steps import HeldReplica, Neighbors
 
 LINE_SECONDS = 30.0
 """How long a line may take to listen or to end. This is the default of `ready_seconds`."""
@@ -58,7 +56,6 @@ _BUSY_LINE_SECONDS = 120.0
 """The same limit, while the line or an earlier replica keeps using CPU time."""
 _IDLE_SECONDS = 3.0
 """A line that uses no CPU time for this long is taken to wait for something."""
-_IDLE_CPU_SECONDS = 0.1
 _LINE_SETTLE_SECONDS = 0.3
 _CLUSTER_SETTLE_SECONDS = 1.5
 _MAX_SETTLE_SECONDS = 8.0
@@ -67,7 +64,6 @@ _BUSY_CORES = 0.25
 _PAUSE = "sleep 3"
 """The step before the first join. A person would not type the next line before the first replica has elected itself."""
 _PORT = re.compile(r"(?<!\d)\d{4,5}(?!\d)")
-_REDIRECTION = re.compile(r"""(?<![<>])>>?\s*(?!&)[^\s;&|'"]+""")
 _CD = re.compile(r"(?:^|[;&\n])\s*(?:cd|pushd)\s")
 _TWO_LINES = "stop the server on one line, and start it on the next"
 _WAIT = re.compile(r"wait( [^;&|\n]*)?")
@@ -79,24 +75,6 @@ _MAX_SERVER_LINE = 50_000
 
 class _EndOfFile(Exception):
     """Bash would never run the remaining lines."""
-
-
-def _abridged(command: str) -> str:
-    return shorten(" ".join(redact(command).split()), 60)
-
-
-class _Activity:
-    """Watches the CPU time of some processes."""
-
-    def __init__(self, cpu_seconds: Callable[[], float]) -> None:
-        self._cpu_seconds = cpu_seconds
-        self._last_seconds = -math.inf
-
-    def was_idle(self) -> bool:
-        """Return whether the processes have done next to nothing since the previous call."""
-        earlier_seconds = self._last_seconds
-        self._last_seconds = self._cpu_seconds()
-        return self._last_seconds - earlier_seconds < _IDLE_CPU_SECONDS
 
 
 class _UnknownSystem(System):
@@ -146,11 +124,11 @@ class LinesTrial:
         self._neighbors: Neighbors | None = None
         """The connection of the current line to the replicas."""
         self._inputs = ExitStack()
-        self._earlier_ports: dict[PastedLine, set[int]] = {}
-        """The ports that a line had before it was started again. Those that recur were not chosen by the kernel."""
         names = [f"n{number}" for number in range(1, min(len(pasted), MAX_REPLICAS) + 2)]
         self._children = Children(_UnknownSystem(), len(names))
         self._network = SharedLocalhost(dict.fromkeys(names, ()), self._children, project, list(map(str, hidden)))
+        self._processes = TrialProcesses(self._children, self._network, self._pasted_by_replica)
+        self._errors = LineErrors(file, project, self._children)
 
     def run(self, notices: WaitNotices) -> None:
         """Start and stop the lines, and set `lines`, `paths` and `error`. Raises `NewLesson`."""
@@ -198,7 +176,7 @@ class LinesTrial:
         self._wait_for_joins()
         self._reject_builds()
         for replica in self._pasted_by_replica:
-            for files in map(replica_processes.output_files, self._servers(replica)):
+            for files in map(replica_processes.output_files, self._processes.servers(replica)):
                 self.paths.outputs |= files - {self._children.log_path(replica).resolve()}
 
     def _needs_pause(self, command: str) -> bool:
@@ -240,7 +218,7 @@ class LinesTrial:
         """Run a step that the file does not have."""
         self.lines.append(StartLine(run=pasted.command))
         if self._start_last_line(self._next_name, pasted, is_step=True):
-            raise self._error_after_exit(self._next_name, pasted)
+            raise self._errors.after_exit(self._next_name, pasted)
         self._keep_as_step(self._next_name)
 
     def _try_line(self, pasted: PastedLine) -> None:
@@ -256,8 +234,8 @@ class LinesTrial:
                 pasted = pasted._replace(command=command)
             elif code == 1 and not (output or self._pasted_by_replica) and self._may_ignore_failure(pasted):
                 pasted = pasted._replace(command=f"{pasted.command}\ntrue")  # such as `[ -z "$A" ] && A=1`
-            elif not self._pasted_by_replica or self._hint(name, code) or waited_seconds > LINE_SECONDS:
-                raise self._error_after_exit(name, pasted, "; if that is expected, append `|| true`")
+            elif not self._pasted_by_replica or self._errors.hint(name, code) or waited_seconds > LINE_SECONDS:
+                raise self._errors.after_exit(name, pasted, "; if that is expected, append `|| true`")
             else:
                 time.sleep(RETRY_SECONDS)
                 waited_seconds = time.monotonic() - began
@@ -267,14 +245,14 @@ class LinesTrial:
         if code == 0:
             self._finish_step(name, pasted)
             return
-        self._notice_restart(pasted, ports=self._ports_of(name, pasted))
+        self._notice_restart(pasted, ports=self._processes.ports_of(name, pasted))
         self._finish_replica(name, pasted, time.monotonic() - began - waited_seconds)
         if waited_seconds:  # a run repeats only steps
             self.lines.insert(-1, StartLine(run=f"sleep {math.ceil(waited_seconds) + 1}"))
 
     def _may_ignore_failure(self, pasted: PastedLine) -> bool:
         """Return whether `true` can follow a line that has failed silently, without hiding a message or the exit code."""
-        is_redirected = bool(_REDIRECTION.search(pasted.command.replace("/dev/null", "&")))
+        is_redirected = bool(REDIRECTION.search(pasted.command.replace("/dev/null", "&")))
         is_examined = any("$?" in line.run and line.is_shell_setting for line in self.lines)  # by a function
         return not (pasted.command.endswith("\ntrue") or is_redirected or is_examined)
 
@@ -293,7 +271,9 @@ class LinesTrial:
 
     def _finish_replica(self, replica: str, pasted: PastedLine, start_seconds: float) -> None:
         if len(self._pasted_by_replica) == MAX_REPLICAS:
-            self._fail(replica, pasted, f"would be replica {MAX_REPLICAS + 1}: use at most {MAX_REPLICAS} replicas")
+            self._errors.fail(
+                replica, pasted, f"would be replica {MAX_REPLICAS + 1}: use at most {MAX_REPLICAS} replicas"
+            )
         self._pasted_by_replica[replica] = pasted
         self._position_by_replica[replica] = self._position
         self._settle(_LINE_SETTLE_SECONDS)
@@ -302,7 +282,7 @@ class LinesTrial:
         if self._reject_uses(replica, pasted).has_used_directory:
             self._dependent_lines.add(self._position)
         self._reject_lost_state(replica, pasted)
-        self._require_same_values(replica, pasted, start_seconds)
+        self._require_restartable(replica, pasted, start_seconds)
 
     def _reject_uses(self, name: str, pasted: PastedLine, owner: str | None = None) -> ReplicaUsage:
         """Reject a line that starts a server, and acts on any replica but its `owner`. Only a step can do that in a run."""
@@ -310,7 +290,7 @@ class LinesTrial:
         assert neighbors is not None
         neighbors.detach()
         if not self._wait(lambda: neighbors.usage is not None, LINE_SECONDS) or neighbors.usage is None:
-            raise self._error_after_exit(name, pasted)
+            raise self._errors.after_exit(name, pasted)
         uses = {**{replica: f"signals {replica}" for replica in neighbors.signalled}, **neighbors.usage.use_by_replica}
         if owner and neighbors.usage.edited_file:
             uses[""] = f"changes {neighbors.usage.edited_file}"
@@ -320,22 +300,26 @@ class LinesTrial:
                 advice = (
                     "faults cannot affect such a socket, so connect over TCP, as `pg_basebackup -h 127.0.0.1` arranges"
                 )
-            self._fail(name, pasted, f"starts a server and {redact(uses[replica])}: {advice}")
+            self._errors.fail(name, pasted, f"starts a server and {redact(uses[replica])}: {advice}")
         return neighbors.usage
 
     def _reject_lost_state(self, name: str, pasted: PastedLine) -> None:
         """Reject a line that relies on something that cannot pass from one shell to the next."""
         if pasted.uses_last_job and self._script.has_mark("no job"):
-            self._fail(name, pasted, "is followed by `$!`: move that directly after the line that starts the job")
+            self._errors.fail(
+                name, pasted, "is followed by `$!`: move that directly after the line that starts the job"
+            )
         if self._script.has_mark("open descriptor"):
-            self._fail(name, pasted, "opens a descriptor that later lines would lack: redirect each command instead")
+            self._errors.fail(
+                name, pasted, "opens a descriptor that later lines would lack: redirect each command instead"
+            )
 
     def _await_end_of_line(self, replica: str, pasted: PastedLine) -> None:
         """Wait for the end of a line whose server listens, unless that server is in the foreground."""
         script = self._script
         began = time.monotonic()
         is_late = self._position in self._lessons.late
-        while (is_late or self._is_busy(replica)) and time.monotonic() - began < LINE_SECONDS:
+        while (is_late or self._processes.is_busy(replica)) and time.monotonic() - began < LINE_SECONDS:
             if self._wait(lambda: script.has_ended, _LINE_SETTLE_SECONDS):
                 self.longest_seconds += time.monotonic() - began
                 break
@@ -344,31 +328,21 @@ class LinesTrial:
         elif not (script.has_ended or is_late):
             self._foreground_lines[self._position] = replica, script
 
-    def _is_busy(self, replica: str) -> bool:
-        """Return whether a line runs a command besides its servers, their launchers and the readers of their output."""
-        servers = set(self._servers(replica))
-        below_servers = {pid for server in servers for pid in replica_processes.descendants(server)}
-        return any(
-            servers.isdisjoint([pid, *replica_processes.descendants(pid)])
-            and not replica_processes.open_files(pid).get(0, "").startswith("pipe:")
-            for pid in set(self._processes(replica)) - below_servers
-            if replica_processes.is_program(pid)
-        )
-
-    def _require_same_values(self, replica: str, pasted: PastedLine, start_seconds: float) -> None:
-        """Reject a line with which a restart would start another server."""
+    def _require_restartable(self, replica: str, pasted: PastedLine, start_seconds: float) -> None:
+        """Reject a line that a restart cannot run, or with which it would start another server."""
         line = self.lines[-1]
         if len(line.run.encode()) > _MAX_SERVER_LINE:
-            self._fail(
+            self._errors.fail(
                 replica, pasted, "is too long for a line that starts a server: write its files on an earlier line"
             )
         command = self._script.command(line.run, line.is_background)
         programs_in = partial(line_programs, command, self._project, variables=self._variables)
-        offline = OfflineStarts(self._children, self._network, replica, self._ports_of(replica, pasted), start_seconds)
-        server = self._server_of(replica)
-        if server and (change := offline.changing_value(self._script, line.run, server, programs_in)):
-            problem = f"gives its server {redact(change)} at each start, so a restart would not be the same replica"
-            self._fail(replica, pasted, f"{problem}: {CHANGING_VALUE_ADVICE}")
+        offline = OfflineStarts(
+            self._children, self._network, replica, self._processes.ports_of(replica, pasted), start_seconds
+        )
+        offline.require_same_values(
+            self._script, line.run, self._processes.server_of(replica), programs_in, self._errors.describe(pasted)
+        )
 
     def _start_last_line(self, name: str, pasted: PastedLine, is_step: bool = False) -> int | None:
         """Start a line, and return its exit code, or None if it listens."""
@@ -389,28 +363,35 @@ class LinesTrial:
         )
 
         def is_decided() -> bool:
-            if self._script.exit_code():
-                self._held[name].close()
-            return child.poll() is not None or (not is_step and bool(self._ports_of(name, pasted)))
+            if is_held:
+                self._held[name].end_if_failed()
+            return child.poll() is not None or (not is_step and bool(self._processes.ports_of(name, pasted)))
 
         began = time.monotonic()
-        own_activity = _Activity(lambda: self._cpu_seconds([name]))
-        all_activity = _Activity(lambda: self._cpu_seconds([name, *self._pasted_by_replica]))
+        own_activity = CpuActivity(lambda: self._processes.cpu_seconds([name]))
+        all_activity = CpuActivity(lambda: self._processes.cpu_seconds([name, *self._pasted_by_replica]))
         while not self._wait(is_decided, _IDLE_SECONDS):
             limit = LINE_SECONDS if all_activity.was_idle() else _BUSY_LINE_SECONDS
             is_late = time.monotonic() - began > limit
-            ports = {listener.port for listener in self._server_sockets(name)}
+            ports = {listener.port for listener in self._processes.server_sockets(name)}
             if _WAIT.fullmatch(pasted.command) and (is_late or not self._follows_signal):  # the servers keep running
                 self._discard(name)
                 self.lines.pop()
                 raise _EndOfFile
-            if ports and not is_step and pasted not in self._earlier_ports and (own_activity.was_idle() or is_late):
-                self._earlier_ports[pasted] = ports
+            if (
+                ports
+                and not is_step
+                and pasted not in self._processes.earlier_ports
+                and (own_activity.was_idle() or is_late)
+            ):
+                self._processes.earlier_ports[pasted] = ports
                 self._discard(name)
                 return self._start_last_line(name, pasted)
-            if not ports and line_input.is_awaited(self._processes(name)) and own_activity.was_idle():
+            if not ports and line_input.is_awaited(self._processes.pids(name)) and own_activity.was_idle():
                 problem = "waits for input, but the following lines are not typed into it"
-                self._fail(name, pasted, f"{problem}: {CONSOLE_ADVICE}. If it needs no input, append `< /dev/null`")
+                self._errors.fail(
+                    name, pasted, f"{problem}: {CONSOLE_ADVICE}. If it needs no input, append `< /dev/null`"
+                )
             if is_late:
                 self._notice_restart(pasted)
                 self._fail_without_port(name, pasted, ports, limit)
@@ -422,7 +403,11 @@ class LinesTrial:
     # Lines that stop and start a replica's server
 
     def _stopped_replicas(self) -> set[str]:
-        return {replica for replica in self._held if replica in self._pasted_by_replica and not self._servers(replica)}
+        return {
+            replica
+            for replica in self._held
+            if replica in self._pasted_by_replica and not self._processes.servers(replica)
+        }
 
     def _notice_restart(self, pasted: PastedLine, ports: Collection[int] = ()) -> None:
         """Raise `NewLesson` if a line that fails or listens has to run as part of a replica, because it starts that again."""
@@ -432,7 +417,7 @@ class LinesTrial:
         }
         owners = sorted(newly_stopped) or [name for name, own in ports_by_stopped.items() if set(own) & set(ports)]
         if len(owners) > 1:
-            self._fail(owners[0], pasted, f"restarts {' and '.join(owners)}: write a line for each replica")
+            self._errors.fail(owners[0], pasted, f"restarts {' and '.join(owners)}: write a line for each replica")
         if owners and newly_stopped and (parts := separate_commands(pasted)):
             self._lessons.split(self._position, parts)
             raise NewLesson
@@ -444,10 +429,10 @@ class LinesTrial:
 
     def _try_in_replica(self, pasted: PastedLine, line: StartLine) -> None:
         replica = line.owner
-        earlier_server = self._server_of(replica)
+        earlier_server = self._processes.server_of(replica)
         self._foreground_lines = {key: value for key, value in self._foreground_lines.items() if value[0] != replica}
         if line.starts:
-            self._wait(lambda: not self._servers(replica), LINE_SECONDS)
+            self._wait(lambda: not self._processes.servers(replica), LINE_SECONDS)
         self.lines.append(line)
         self._neighbors = None
         script = self._script
@@ -455,29 +440,31 @@ class LinesTrial:
         self._held[replica].run(script, line.run, saves_state=True)
 
         def is_running() -> bool:
-            return bool(self._servers(replica)) and (script.has_ended or bool(line.starts))
+            return bool(self._processes.servers(replica)) and (script.has_ended or bool(line.starts))
 
         if not self._wait(lambda: is_running() or bool(script.exit_code()), LINE_SECONDS) or not is_running():
-            self._fail(replica, pasted, f"does not restart {replica}{self._output(replica)}: {_TWO_LINES}")
+            self._errors.fail(
+                replica, pasted, f"does not restart {replica}{self._errors.output(replica)}: {_TWO_LINES}"
+            )
         start_seconds = time.monotonic() - began
         self.longest_seconds = max(self.longest_seconds, start_seconds)
         if line.starts:
             self._pasted_by_replica[replica] = pasted
             self._settle(_LINE_SETTLE_SECONDS)
             self._await_end_of_line(replica, pasted)
-            self._require_same_values(replica, pasted, start_seconds)
+            self._require_restartable(replica, pasted, start_seconds)
             return
-        server = self._server_of(replica)
+        server = self._processes.server_of(replica)
         if not (server and earlier_server) or server.has_title or server.difference_from(earlier_server):
             problem = f"may restart {replica} with other arguments, which a restart after a fault would not use"
-            self._fail(replica, pasted, f"{problem}: {_TWO_LINES}")
+            self._errors.fail(replica, pasted, f"{problem}: {_TWO_LINES}")
 
     def _reject_stopped_servers(self) -> None:
         for replica in sorted(self._stopped_replicas()):
             step = self._last_step
-            reason = f"has stopped{self._output(replica)}, at the latest with line {step.number if step else 1}"
+            reason = f"has stopped{self._errors.output(replica)}, at the latest with line {step.number if step else 1}"
             advice = "start it again on the same port, or remove the line that stops it"
-            self._fail(replica, self._pasted_by_replica[replica], f"{reason}: {advice}")
+            self._errors.fail(replica, self._pasted_by_replica[replica], f"{reason}: {advice}")
 
     def _learn_from_exit(self, replica: str) -> None:
         """Raise `NewLesson` if a replica may have ended because the lines say so."""
@@ -495,7 +482,7 @@ class LinesTrial:
     def _learn_from_late_ends(self) -> None:
         """Raise `NewLesson` if a line has ended after the next one began."""
         for position, (replica, script) in self._foreground_lines.items():
-            if script.has_ended and self._servers(replica):
+            if script.has_ended and self._processes.servers(replica):
                 self._lessons.late.add(position)
                 raise NewLesson
 
@@ -503,7 +490,7 @@ class LinesTrial:
 
     def _insert_shared_line(self, name: str, pasted: PastedLine) -> bool:
         """Undo the last line if it has created something that all replicas need, and let a line before it create that."""
-        pids = self._processes(name)
+        pids = self._processes.pids(name)
         directory = self._children.directory
         shared = erlang.port_mapper_line(pids, self._network.listeners(name))
         shared = shared or erlang.cookie_line(pids, directory / name, directory / STEPS)
@@ -544,28 +531,6 @@ class LinesTrial:
 
     # Ports
 
-    def _listeners(self, replica: str, pasted: PastedLine) -> list[Listener]:
-        """Return a replica's sockets, without those whose port the kernel has chosen."""
-        random_ports = self._network.random_ports(replica)
-        return [
-            listener
-            for listener in self._server_sockets(replica)
-            if listener.port not in random_ports
-            or listener.port in self._earlier_ports.get(pasted, ())
-            or str(listener.port) in pasted.command
-        ]
-
-    def _server_sockets(self, replica: str) -> list[Listener]:
-        """Return a line's sockets, without those of tools. The second lookup leaves out a tool that has just exited."""
-        listeners = self._network.listeners(replica)
-        if listeners and replica not in self._pasted_by_replica:
-            passing = erlang.listeners_of_tools(self._processes(replica), listeners)
-            return list({*listeners}.difference(passing).intersection(self._network.listeners(replica)))
-        return listeners
-
-    def _ports_of(self, replica: str, pasted: PastedLine) -> list[int]:
-        return sorted({listener.port for listener in self._listeners(replica, pasted)})
-
     def _settle(self, seconds: float) -> None:
         """Wait until no replica has opened a port for some time, and give the ports to their replicas."""
         deadline = time.monotonic() + _MAX_SETTLE_SECONDS
@@ -576,41 +541,25 @@ class LinesTrial:
 
     def _settles_idly(self) -> bool:
         """Let the ports settle, and return whether the replicas were nearly idle meanwhile."""
-        before = self._cpu_seconds(self._pasted_by_replica)
+        before = self._processes.cpu_seconds(self._pasted_by_replica)
         self._settle(_CLUSTER_SETTLE_SECONDS)
-        return self._cpu_seconds(self._pasted_by_replica) - before < _BUSY_CORES * _CLUSTER_SETTLE_SECONDS
-
-    def _cpu_seconds(self, replicas: Collection[str]) -> float:
-        return sum(replica_processes.cpu_seconds(pid) for replica in replicas for pid in self._processes(replica))
+        return self._processes.cpu_seconds(self._pasted_by_replica) - before < _BUSY_CORES * _CLUSTER_SETTLE_SECONDS
 
     def _add_new_ports(self) -> bool:
         """Add the ports that replicas have opened to their lines, and return whether there were any."""
         indexes = [*replica_lines(self.lines).values(), len(self.lines) - 1]  # the newest replica may have no port yet
         for index, (replica, pasted) in zip(indexes, self._pasted_by_replica.items(), strict=False):
             line = self.lines[index]
-            if new_ports := set(self._ports_of(replica, pasted)) - set(line.ports):
+            if new_ports := set(self._processes.ports_of(replica, pasted)) - set(line.ports):
                 for other, ports in ports_by_replica(self.lines).items():
                     if shared := new_ports.intersection(ports):
                         problem = f"listens on port {min(shared)}, as line {self._pasted_by_replica[other].number} does"
-                        self._fail(replica, pasted, f"{problem}: give each replica its own ports")
+                        self._errors.fail(replica, pasted, f"{problem}: give each replica its own ports")
                 self.lines[index] = line.model_copy(update={"ports": sorted([*line.ports, *new_ports])})
                 return True
         return False
 
     # Lines that cannot be tested
-
-    def _processes(self, replica: str) -> list[int]:
-        child = self._children.get(replica)
-        return [pid for pid in replica_processes.descendants(child.pid) if not is_own_process(pid)] if child else []
-
-    def _servers(self, replica: str) -> list[int]:
-        inodes = {listener.inode for listener in self._listeners(replica, self._pasted_by_replica[replica])}
-        return replica_processes.holders_of_sockets(self._processes(replica), inodes)
-
-    def _server_of(self, replica: str) -> ListeningProcess | None:
-        child = self._children.get(replica)
-        inodes = {listener.inode for listener in self._listeners(replica, self._pasted_by_replica[replica])}
-        return find_server(child.pid, inodes) if child else None
 
     def _wait_for_joins(self) -> None:
         """Wait if only some servers have a child that listens. It may receive data, before they open the clients' port."""
@@ -619,7 +568,7 @@ class LinesTrial:
         def have_all_joined() -> bool:
             """A further replica may have begun to join since the last call."""
             ports = ports_by_replica(self.lines)
-            joining = [replica for replica in ports if has_listening_child(self._servers(replica))]
+            joining = [replica for replica in ports if has_listening_child(self._processes.servers(replica))]
             for replica in joining:
                 ports_by_joiner.setdefault(replica, ports[replica])
             return not joining and all(ports[replica] != before for replica, before in ports_by_joiner.items())
@@ -631,19 +580,19 @@ class LinesTrial:
 
     def _reject_whole_clusters(self) -> None:
         """Reject a line that starts several servers, unless another line starts as many, as replicas with a helper do."""
-        servers_by_replica = {replica: self._servers(replica) for replica in self._pasted_by_replica}
+        servers_by_replica = {replica: self._processes.servers(replica) for replica in self._pasted_by_replica}
         counts = sorted([1, *map(len, servers_by_replica.values())])
         for replica, servers in servers_by_replica.items():
             if len(servers) > counts[-2]:
                 problem = f"starts {len(servers)} servers, which faults cannot separate"
-                message = f"{self._describe(self._pasted_by_replica[replica])} {problem}"
+                message = f"{self._errors.describe(self._pasted_by_replica[replica])} {problem}"
                 raise SeveralServers(message, self._with_line_for_each(replica, servers))
 
     def _with_line_for_each(self, replica: str, servers: Sequence[int]) -> list[str]:
         """Return all pasted lines, with a line for each of a replica's servers in place of its own line."""
         index = self._pasted.index(self._pasted_by_replica[replica])
         base = None if self._changes_directory() else self._project
-        inherited = replica_processes.environment_of(self._processes(replica)[0])
+        inherited = replica_processes.environment_of(self._processes.pids(replica)[0])
         commands = [pasted.command for pasted in self._pasted]
         commands[index : index + 1] = [line_of_server(pid, inherited, base) for pid in servers]
         return commands
@@ -651,14 +600,16 @@ class LinesTrial:
     def _reject_builds(self) -> None:
         """Reject a line that writes its own program, which a power loss would then damage."""
         for replica, pasted in self._pasted_by_replica.items():
-            for program in map(replica_processes.executable_of, self._processes(replica)):
+            for program in map(replica_processes.executable_of, self._processes.pids(replica)):
                 is_written, is_from_step = (
                     os.path.isfile(f"{self._children.directory / name}{program}")  # noqa: PTH113 (it never raises)
                     for name in (replica, STEPS)
                 )
                 if is_written and not is_from_step:
                     name = name_in_project(Path(program), self._project)
-                    self._fail(replica, pasted, f"builds {name} at every start: build the program first, and try again")
+                    self._errors.fail(
+                        replica, pasted, f"builds {name} at every start: build the program first, and try again"
+                    )
 
     # Failures
 
@@ -672,8 +623,8 @@ class LinesTrial:
             for replica, pasted in self._pasted_by_replica.items():
                 if self._children.state(replica) == "down":
                     self._learn_from_exit(replica)
-                    raise self._error_after_exit(replica, pasted)
-            self._notices.report(lambda: f"trying `{_abridged(self.lines[-1].run)}`")
+                    raise self._errors.after_exit(replica, pasted)
+            self._notices.report(lambda: f"trying `{abridged(self.lines[-1].run)}`")
             return condition()
 
         return wait_until(is_met, seconds, poll_seconds=0.05)
@@ -681,34 +632,10 @@ class LinesTrial:
     def _fail_without_port(
         self, replica: str, pasted: PastedLine, random_ports: Collection[int], seconds: float
     ) -> NoReturn:
-        problem = f"has neither ended nor listened on a fixed port within {seconds:g} s{self._output(replica)}"
+        problem = f"has neither ended nor listened on a fixed port within {seconds:g} s{self._errors.output(replica)}"
         advice = "If it compiles a program, build that first. If it waits for a later line, change their order"
         if self._pasted_by_replica:
             advice += ". If it waits for a server, as `pg_basebackup` does without `-c fast`, make it faster"
         if random_ports:
             advice = f"Its port {min(random_ports)} changes at every start, so give it a fixed one"
-        self._fail(replica, pasted, f"{problem}. {advice}. If it is no replica, remove it")
-
-    def _error_after_exit(self, replica: str, pasted: PastedLine, advice: str = "") -> ClusterError:
-        child = self._children.get(replica)
-        assert child is not None
-        hint = self._hint(replica, child.returncode)
-        output = self._output(replica)
-        if not (output or hint):
-            redirection = _REDIRECTION.search(pasted.command)
-            hint = f"; remove `{redirection[0]}` to see why" if redirection else advice
-        problem = f"exited with code {child.returncode}{output}{hint}"
-        return ClusterError(f"{self._describe(pasted)} {problem}", replica=replica)
-
-    def _hint(self, replica: str, exit_code: int) -> str:
-        return hint_for_failed_line(self._project, exit_code, self._children.end_of_log(replica))
-
-    def _output(self, replica: str) -> str:
-        output = last_output_of(self._children.end_of_log(replica), 3)
-        return f" ({shorten(output, 900)})" if output else ""
-
-    def _describe(self, pasted: PastedLine) -> str:
-        return f"{self._file}:{pasted.number}: `{_abridged(pasted.command)}`"
-
-    def _fail(self, replica: str, pasted: PastedLine, problem: str) -> NoReturn:
-        raise ClusterError(f"{self._describe(pasted)} {problem}", replica=replica)
+        self._errors.fail(replica, pasted, f"{problem}. {advice}. If it is no replica, remove it")

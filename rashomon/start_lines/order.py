@@ -50,11 +50,6 @@ class _Work(NamedTuple):
     cpu_seconds: float
 
 
-class _ServerStart(NamedTuple):
-    script: LineScript
-    began_at: float
-
-
 class OrderedReplicas(ReplicaSet):
     """The replicas of a description with `start`."""
 
@@ -72,8 +67,8 @@ class OrderedReplicas(ReplicaSet):
         self._work: dict[str, _Work] = {}
         self._held: dict[str, HeldReplica] = {}
         """The replicas as part of which later lines run."""
-        self._starting: dict[str, _ServerStart] = {}
-        """The servers that the set-up has started, until they listen."""
+        self._start_times: dict[str, float] = {}
+        """When the set-up has started each server that does not listen yet."""
 
     @property
     def _lines_system(self) -> StartLinesSystem:
@@ -86,7 +81,7 @@ class OrderedReplicas(ReplicaSet):
         lines = system.description.start
         replica_by_index = {index: replica for replica, index in replica_lines(lines).items()}
         shutil.rmtree(self._script(0).path.parent, ignore_errors=True)
-        self._starting.clear()
+        self._start_times.clear()
         with ExitStack() as stack:
             owners = {line.owner for line in lines if line.owner}
             self._held = {name: stack.enter_context(closing(HeldReplica(self._directory))) for name in owners}
@@ -230,7 +225,7 @@ class OrderedReplicas(ReplicaSet):
         if not line.starts:
             self._line_host.set_up_commands[replica] = held.command if held else self._first_command(line, script)
             self.start_first(replica)
-        self._starting[replica] = _ServerStart(script, timing.monotonic())
+        self._start_times[replica] = timing.monotonic()
         if line.is_background:
             self._wait_for_start(replica, lambda: script.has_ended, "did not finish its line", "remove `background`")
 
@@ -238,19 +233,19 @@ class OrderedReplicas(ReplicaSet):
         return script.write(line.run, saves_state=True) if line.is_background else script.command(line.run)
 
     def _await_servers(self) -> None:
-        for replica, start in list(self._starting.items()):
+        for replica, began_at in list(self._start_times.items()):
             ports = self._lines_system.line_of(replica).ports
             problem = f"did not listen on port {' or '.join(map(str, ports))}"
             self._wait_for_start(replica, partial(self._is_listening, replica), problem, "correct its `ports`")
-            seconds = timing.monotonic() - start.began_at
+            seconds = timing.monotonic() - began_at
             self._record_start(seconds)
             self._line_host.after_first_start(replica, ports, seconds)
-            del self._starting[replica]
+            del self._start_times[replica]
 
     def _wait_for_start(self, replica: str, condition: Callable[[], bool], problem: str, advice: str) -> None:
         def is_met() -> bool:
-            if self._starting[replica].script.exit_code():
-                self._held[replica].close()  # so the replica exits with that code
+            if held := self._held.get(replica):
+                held.end_if_failed()
             return condition()
 
         if not self._wait(is_met, self.ready_seconds):
@@ -300,7 +295,7 @@ class OrderedReplicas(ReplicaSet):
         self._held[replica].run(script, lines[index].run, saves_state=True)
         self._wait(lambda: script.has_ended or script.exit_code() is not None, self.ready_seconds)
         if script.has_ended and latest_start_of(lines, replica) < index:
-            self._starting[replica] = _ServerStart(script, began_at)
+            self._start_times[replica] = began_at
         output = last_output_of(self._line_host.children.end_of_log(replica, log_size), 3)
         return ScriptResult(0 if script.has_ended else script.exit_code(), output)
 

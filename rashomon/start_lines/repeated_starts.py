@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.executables.listening_ports import read_listeners
@@ -22,10 +23,11 @@ from rashomon.harness.clusters.private_views.views import STEPS
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.start_lines.scripts import LineScript
+from rashomon.secrets.redact import redact
 from rashomon.start_lines.network import SharedLocalhost
 from rashomon.start_lines.servers import ListeningProcess, find_server
 
-CHANGING_VALUE_ADVICE = (
+_CHANGING_VALUE_ADVICE = (
     "set that value on a separate line before this one, such as `DATA=$(mktemp -d)`, and use `$DATA` here"
 )
 _EXTRA_SECONDS = 5.0
@@ -70,7 +72,23 @@ class OfflineStarts:
             self.children.kill(name)
             self.children.log_path(name).unlink()
 
-    def changing_value(
+    def require_same_values(
+        self,
+        script: LineScript,
+        text: str,
+        server: ListeningProcess | None,
+        programs_in: Callable[[Path], Programs],
+        name_of_line: str,
+    ) -> None:
+        """Raise `ClusterError` if a restart with the line `text` would start another server than `server`."""
+        if server and (change := self._changing_value(script, text, server, programs_in)):
+            raise ClusterError(
+                f"{name_of_line} gives its server {redact(change)} at each start, so a restart would not be the same "
+                f"replica: {_CHANGING_VALUE_ADVICE}",
+                replica=self.replica,
+            )
+
+    def _changing_value(
         self, script: LineScript, text: str, server: ListeningProcess, programs_in: Callable[[Path], Programs]
     ) -> str:
         """Return what differs if the line `text`, which has started `server`, is evaluated again, or an empty string."""

@@ -22,7 +22,7 @@ from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact
 from rashomon.start_lines import cleanups
 from rashomon.start_lines.network import SharedLocalhost
-from rashomon.start_lines.repeated_starts import CHANGING_VALUE_ADVICE, OfflineStarts
+from rashomon.start_lines.repeated_starts import OfflineStarts
 from rashomon.start_lines.servers import ListeningProcess, find_server
 
 
@@ -52,7 +52,14 @@ class RestartLines:
         index = latest_start_of(system.description.start, replica)
         line = system.description.start[index].run
         if replica not in self._repeatable:
-            self._require_same_values(replica, system, index)
+            self._offline(replica, system).require_same_values(
+                LineScript(self._children.directory, index),
+                line,
+                self._servers.get(replica),
+                partial(system.programs_in_place_of, replica, line),
+                f"{replica} cannot be restarted, because its line in {system.title_for_people}",
+            )
+            self._repeatable.add(replica)
         self._experiment(replica, system, line)
         if cleanup := self._cleanups.get(replica):
             unlocking = shlex.join(["rm", "-f", *sorted(map(str, cleanup.locks))])
@@ -70,19 +77,6 @@ class RestartLines:
             commands = " and ".join(f"`{shorten(redact(command.text.strip()), 60)}`" for command in cleanup.skipped)
             notes.append(f"the restarts of {replica} skipped the clean-up in its line: {commands}")
         return notes
-
-    def _require_same_values(self, replica: str, system: StartLinesSystem, index: int) -> None:
-        line = system.description.start[index].run
-        script = LineScript(self._children.directory, index)
-        programs_in = partial(system.programs_in_place_of, replica, line)
-        server = self._servers.get(replica)
-        if server and (change := self._offline(replica, system).changing_value(script, line, server, programs_in)):
-            raise ClusterError(
-                f"{replica} cannot be restarted, because its line gives the server {redact(change)} at each start: "
-                f"in {system.title_for_people}, {CHANGING_VALUE_ADVICE}",
-                replica=replica,
-            )
-        self._repeatable.add(replica)
 
     def _experiment(self, replica: str, system: StartLinesSystem, line: str) -> None:
         commands = commands_of(line)

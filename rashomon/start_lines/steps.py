@@ -150,6 +150,7 @@ class HeldReplica:
         self._path = cluster.resolve() / f"held-{secrets.token_hex(4)}"
         os.mkfifo(self._path)
         self._pipe = self._path.open("r+b", buffering=0)
+        self._latest: LineScript | None = None
 
     @property
     def command(self) -> list[str]:
@@ -158,6 +159,12 @@ class HeldReplica:
     def run(self, script: LineScript, text: str, saves_state: bool) -> None:
         script.write(text, saves_state)
         self._pipe.write(bytes(script.path) + b"\n")
+        self._latest = script
+
+    def end_if_failed(self) -> None:
+        """Let the replica exit with the code of its latest line, if that line has failed."""
+        if self._latest and self._latest.exit_code():
+            self.close()
 
     def close(self) -> None:
         """Let the replica end with its last process, like any other."""

@@ -234,6 +234,7 @@ def test_a_description_whose_line_changes_its_directory_is_not_restarted(tmp_pat
         cluster.begin_run("first", seed=1)
         cluster.kill("n1")
         with pytest.raises(
-            ClusterError, match="n1 cannot be restarted, because its line gives the server a new directory"
+            ClusterError,
+            match=r"n1 cannot be restarted, because its line in store\.yaml gives its server a new directory",
         ):
             cluster.restart("n1")

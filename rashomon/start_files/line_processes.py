@@ -1,0 +1,94 @@
+"""Observes the processes, the servers and the ports of the lines in a trial."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Mapping
+
+from rashomon.harness.clusters import replica_processes
+from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.executables.listening_ports import Listener
+from rashomon.start_files import erlang
+from rashomon.start_files.procfile import PastedLine
+from rashomon.start_lines.network import SharedLocalhost
+from rashomon.start_lines.servers import ListeningProcess, find_server
+from rashomon.start_lines.steps import is_own_process
+
+_IDLE_CPU_SECONDS = 0.1
+
+
+class TrialProcesses:
+    """`pasted_by_replica` has the lines that are known to be replicas. The trial keeps it up to date."""
+
+    def __init__(
+        self, children: Children, network: SharedLocalhost, pasted_by_replica: Mapping[str, PastedLine]
+    ) -> None:
+        self.earlier_ports: dict[PastedLine, set[int]] = {}
+        """The ports that a line had before it was started again. Those that recur were not chosen by the kernel."""
+        self._children = children
+        self._network = network
+        self._pasted_by_replica = pasted_by_replica
+
+    def pids(self, replica: str) -> list[int]:
+        child = self._children.get(replica)
+        return [pid for pid in replica_processes.descendants(child.pid) if not is_own_process(pid)] if child else []
+
+    def servers(self, replica: str) -> list[int]:
+        return replica_processes.holders_of_sockets(self.pids(replica), self._inodes(replica))
+
+    def server_of(self, replica: str) -> ListeningProcess | None:
+        child = self._children.get(replica)
+        return find_server(child.pid, self._inodes(replica)) if child else None
+
+    def cpu_seconds(self, replicas: Collection[str]) -> float:
+        return sum(replica_processes.cpu_seconds(pid) for replica in replicas for pid in self.pids(replica))
+
+    def is_busy(self, replica: str) -> bool:
+        """Return whether a line runs a command besides its servers, their launchers and the readers of their output."""
+        servers = set(self.servers(replica))
+        below_servers = {pid for server in servers for pid in replica_processes.descendants(server)}
+        return any(
+            servers.isdisjoint([pid, *replica_processes.descendants(pid)])
+            and not replica_processes.open_files(pid).get(0, "").startswith("pipe:")
+            for pid in set(self.pids(replica)) - below_servers
+            if replica_processes.is_program(pid)
+        )
+
+    def ports_of(self, replica: str, pasted: PastedLine) -> list[int]:
+        return sorted({listener.port for listener in self._listeners(replica, pasted)})
+
+    def server_sockets(self, replica: str) -> list[Listener]:
+        """Return a line's sockets, without those of tools. The second lookup leaves out a tool that has just exited."""
+        listeners = self._network.listeners(replica)
+        if listeners and replica not in self._pasted_by_replica:
+            passing = erlang.listeners_of_tools(self.pids(replica), listeners)
+            return list({*listeners}.difference(passing).intersection(self._network.listeners(replica)))
+        return listeners
+
+    def _inodes(self, replica: str) -> set[int]:
+        return {listener.inode for listener in self._listeners(replica, self._pasted_by_replica[replica])}
+
+    def _listeners(self, replica: str, pasted: PastedLine) -> list[Listener]:
+        """Return a replica's sockets, without those whose port the kernel has chosen."""
+        random_ports = self._network.random_ports(replica)
+        return [
+            listener
+            for listener in self.server_sockets(replica)
+            if listener.port not in random_ports
+            or listener.port in self.earlier_ports.get(pasted, ())
+            or str(listener.port) in pasted.command
+        ]
+
+
+class CpuActivity:
+    """Watches the CPU time of some processes."""
+
+    def __init__(self, cpu_seconds: Callable[[], float]) -> None:
+        self._cpu_seconds = cpu_seconds
+        self._last_seconds = -math.inf
+
+    def was_idle(self) -> bool:
+        """Return whether the processes have done next to nothing since the previous call."""
+        earlier_seconds = self._last_seconds
+        self._last_seconds = self._cpu_seconds()
+        return self._last_seconds - earlier_seconds < _IDLE_CPU_SECONDS
