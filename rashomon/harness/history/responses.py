@@ -6,13 +6,12 @@ does not exist" and "precondition failed" as results, without their codes.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from rashomon.harness.history.deliveries import CLIENT
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.maelstrom_messages import error_code
-from rashomon.harness.history.trace import Step
 
 
 class Responses:
@@ -20,9 +19,9 @@ class Responses:
 
     def __init__(self) -> None:
         self._fields_by_reply: dict[tuple[str, int], dict[str, Any]] = {}
-        self._delivery: Step = {}
+        self._delivery: Mapping[str, Any] = {}
 
-    def observe(self, step: Step) -> None:
+    def observe(self, step: Mapping[str, Any]) -> None:
         """Take the next step of a trace. A `reply` directly follows the delivery of the response that caused it."""
         delivery, self._delivery = self._delivery, step if step["what"] == "deliver" else {}
         if step["what"] != "reply" or delivery.get("replica") != CLIENT:
@@ -38,7 +37,7 @@ class Responses:
         return self._fields_by_reply.get((f"p{process}", return_ns), {}) if type(return_ns) is int else {}
 
 
-def with_responses(history: Iterable[Event], steps: Iterable[Step]) -> Iterator[Event]:
+def with_responses(history: Iterable[Event], steps: Iterable[Mapping[str, Any]]) -> Iterator[Event]:
     """Yield the events of a history, with the keys of `Responses` in the completions."""
     responses = Responses()
     for step in steps:
