@@ -34,7 +34,8 @@ class TrialProcesses:
         return [pid for pid in replica_processes.descendants(child.pid) if not is_own_process(pid)] if child else []
 
     def servers(self, replica: str) -> list[int]:
-        return replica_processes.holders_of_sockets(self.pids(replica), self._inodes(replica))
+        inodes = self._inodes(replica)  # first, so that the holder of a new socket is among the processes
+        return replica_processes.holders_of_sockets(self.pids(replica), inodes)
 
     def server_of(self, replica: str) -> ListeningProcess | None:
         child = self._children.get(replica)
