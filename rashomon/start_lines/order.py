@@ -23,7 +23,7 @@ from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_lines, last_output_of
 from rashomon.harness.systems.place import Place
-from rashomon.harness.systems.start_lines.lines import StartLine, latest_start_of, replica_lines
+from rashomon.harness.systems.start_lines.lines import StartLine, latest_start_of, replica_lines, start_groups
 from rashomon.harness.systems.start_lines.scripts import LineScript
 from rashomon.harness.systems.start_lines.system import StartLinesSystem, hint_for_failed_line
 from rashomon.harness.systems.system import System
@@ -80,13 +80,14 @@ class OrderedReplicas(ReplicaSet):
         system = self._lines_system
         lines = system.description.start
         replica_by_index = {index: replica for replica, index in replica_lines(lines).items()}
+        groups = start_groups(lines, system.description.start_together)
         shutil.rmtree(self._script(0).path.parent, ignore_errors=True)
         self._start_times.clear()
         with ExitStack() as stack:
             owners = {line.owner for line in lines if line.owner}
             self._held = {name: stack.enter_context(closing(HeldReplica(self._directory))) for name in owners}
             for index, line in enumerate(lines):
-                if not (line.ports and system.description.start_together):
+                if index and groups[index - 1] < groups[index]:
                     self._await_servers()
                 if replica := replica_by_index.get(index):
                     self._start_server(replica, index)
@@ -98,14 +99,6 @@ class OrderedReplicas(ReplicaSet):
                 else:
                     self._run_step(index, running=list(replica_lines(lines[:index])))
             self._await_servers()
-
-    def _group_of(self, replica: str) -> int:
-        """Return a number that is the same for the replicas that start together, and grows with their order."""
-        description = self._lines_system.description
-        index = replica_lines(description.start)[replica]
-        if not description.start_together:
-            return index
-        return sum(not (line.ports or line.is_shell_setting) for line in description.start[:index])
 
     def start_all_empty(self) -> None:
         in_parallel(self.kill, self.names)
@@ -136,7 +129,10 @@ class OrderedReplicas(ReplicaSet):
 
     def _wait_for_turn(self, replica: str) -> None:
         """Wait until the earlier replicas that are starting listen or are idle, and for the pauses after the last of them."""
-        earlier = [name for name in self.names if self._group_of(name) < self._group_of(replica)]
+        description = self._lines_system.description
+        groups = start_groups(description.start, description.start_together)
+        index_by_replica = replica_lines(description.start)
+        earlier = [name for name in self.names if groups[index_by_replica[name]] < groups[index_by_replica[replica]]]
         starting = [name for name in earlier if name in self._queued or self._keeps_turn(name)]
         self._predecessors[replica] = starting
         longest_wait = len(starting) * self.ready_seconds

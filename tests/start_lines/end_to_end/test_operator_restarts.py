@@ -121,6 +121,20 @@ def test_replicas_start_together(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+def test_a_shell_setting_separates_the_restarts_of_replicas_as_it_does_their_first_starts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(order, "_IDLE_SECONDS", 60)
+    monkeypatch.setattr(replicas, "_RESTART_SECONDS", 60)
+    lines = "8001 one --recovery 2", "export PEER=8001", "8002 two --needs $PEER || echo too early"
+    with started(describe_operated_store(tmp_path, *lines, start_together=True)) as cluster:
+        cluster.change_together(cluster.kill, cluster.replicas)
+        cluster.change_together(cluster.restart, cluster.replicas)
+        assert cluster.state("n2") == "up"
+        assert "too early" not in cluster.host.log_file("n2").read_text()
+
+
+@pytest.mark.long
 def test_a_step_that_fails_is_quoted(tmp_path: Path) -> None:
     path = describe_operated_store(tmp_path, "8001 one", after_each_start="echo no key for $ME; false", ready_seconds=3)
     with (

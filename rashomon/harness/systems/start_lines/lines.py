@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Sequence
-from itertools import groupby
+from itertools import accumulate, groupby
 from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
@@ -203,6 +203,14 @@ def latest_start_of(lines: Sequence[StartLine], replica: str) -> int:
     """Return the index of the last line that starts a replica's server."""
     again = [index for index, line in enumerate(lines) if line.starts == replica]
     return again[-1] if again else replica_lines(lines)[replica]
+
+
+def start_groups(lines: Sequence[StartLine], start_together: bool) -> list[int]:
+    """Return a growing number for each line. A line waits for the servers of the lines with a smaller number.
+
+    Even a shell setting separates two groups, because `ID=$(./cli id)` needs the earlier replicas.
+    """
+    return list(accumulate(0 if start_together and line.ports else 1 for line in lines))
 
 
 def ports_by_replica(lines: Sequence[StartLine]) -> dict[str, list[int]]:
