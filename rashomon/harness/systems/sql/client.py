@@ -123,28 +123,21 @@ class DescribedSqlClient(ClientInterface):
         """Create the tables on a replica that takes writes, and wait until every replica has them."""
         deadline = timing.monotonic() + seconds
         login_seconds = _LOGIN_SECONDS if self._has_ended_setup else _LOGIN_SECONDS_DURING_SETUP
-        for function, is_enough, problem in (
-            ("create_tables", any, "no replica could create the tables"),
-            ("require_tables", all, "the tables have not reached every replica"),
-        ):
-            error_by_replica: dict[str, OperationError] = {}
-            login_deadline = deadline
-            while not is_enough(_succeeds(connect, replica, function, error_by_replica) for replica in replicas):
-                now = timing.monotonic()
-                rejections = [error for error in error_by_replica.values() if error.name == LOGIN_REJECTED]
-                login_deadline = (
-                    min(login_deadline, now + login_seconds) if len(rejections) == len(replicas) else deadline
-                )
-                if rejections and is_enough is any and now > login_deadline:
-                    raise ClusterError(f"cannot log in: {rejections[0].message}. {self._login_advice}")
-                if now > deadline:
-                    errors = "; ".join(
-                        f"{name}: {error.message or error.name}" for name, error in error_by_replica.items()
-                    )
-                    raise ClusterError(
-                        f"{problem} ({errors}). If the cluster only needs more time, raise `ready_seconds`"
-                    )
-                timing.sleep(_PAUSE_SECONDS)
+        login_deadline = deadline
+        error_by_replica: dict[str, OperationError] = {}
+        while not any(_succeeds(connect, replica, "create_tables", error_by_replica) for replica in replicas):
+            # A server may reject the login while its entrypoint is still creating the user, and accept it a second later.
+            # Only a rejection by all replicas that lasts for `login_seconds` shows a wrong password.
+            now = timing.monotonic()
+            rejections = [error for error in error_by_replica.values() if error.name == LOGIN_REJECTED]
+            login_deadline = min(login_deadline, now + login_seconds) if len(rejections) == len(replicas) else deadline
+            if rejections and now > login_deadline:
+                raise ClusterError(f"cannot log in: {rejections[0].message}. {self._login_advice}")
+            _pause_or_give_up(deadline, "no replica could create the tables", error_by_replica)
+        # A standby may reject the login until the user has been replicated, so a rejection is no reason to stop here.
+        error_by_replica = {}
+        while not all(_succeeds(connect, replica, "require_tables", error_by_replica) for replica in replicas):
+            _pause_or_give_up(deadline, "the tables have not reached every replica", error_by_replica)
 
     def server_versions(self, replicas: Iterable[str], connect: Callable[[], Client]) -> dict[str, str]:
         outcomes = (call(connect(), replica, "versions", "") for replica in replicas)
@@ -181,3 +174,10 @@ def _succeeds(
     if outcome.type != "ok":
         error_by_replica[replica] = OperationError.parse(outcome.error or "")
     return outcome.type == "ok"
+
+
+def _pause_or_give_up(deadline: float, problem: str, error_by_replica: Mapping[str, OperationError]) -> None:
+    if timing.monotonic() > deadline:
+        errors = "; ".join(f"{name}: {error.message or error.name}" for name, error in error_by_replica.items())
+        raise ClusterError(f"{problem} ({errors}). If the cluster only needs more time, raise `ready_seconds`")
+    timing.sleep(_PAUSE_SECONDS)
