@@ -123,17 +123,13 @@ class Timeline:
         """
         if self.has_roles:
             return any(takeover.replica != replica for takeover in self.takeovers(first_ns, last_ns))
-        absences = [
-            (fault.began, fault.healing_at or last_ns)
-            for fault in self._faults
-            if recorded_fault_traits(fault.fault).outage_phrase and replica in fault.targets
-            if fault.began <= last_ns and first_ns <= (fault.ended or first_ns)
-        ]
+        downtimes = [(stop.time_ns, stop.back_ns) for stop in self.stops if stop.node == replica]
         return any(
-            began <= write.call_ns and end_ns(write) <= ended
+            self.outage(replica, write.call_ns, end_ns(write))
+            or any(began <= write.call_ns and end_ns(write) <= ended for began, ended in downtimes)
             for write in operations
             if write.type == "ok" and write.f in UPDATES and write.replica != replica
-            for began, ended in absences
+            if first_ns <= write.call_ns <= last_ns
         )
 
     def outage(self, replica: str, first_ns: int, last_ns: int) -> Outage | None:

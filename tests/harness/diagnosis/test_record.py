@@ -303,11 +303,12 @@ def test_replication_is_not_blamed_for_a_write_that_the_only_leader_has_dropped(
 @pytest.mark.parametrize(
     ("writer", "time", "is_blamed"), [("n2", 2500, True), ("n1", 2500, False), ("n2", 1200, False), ("n2", 3500, False)]
 )
-def test_without_roles_a_takeover_is_a_write_elsewhere_while_the_leader_is_away(writer, time, is_blamed):
+@pytest.mark.parametrize("fault", ["partition", "kill"])
+def test_without_roles_a_takeover_is_a_write_elsewhere_while_the_leader_is_away(fault, writer, time, is_blamed):
     run = ScriptedCluster()
     run.leaders = []
     run.replicated_write(700, OLD)
-    run.fault("partition", 1500, 3000, "n1")
+    run.fault(fault, 1500 if fault == "partition" else 2100, 3000, "n1")
     run.write(2000, "n1", NEW)
     run.write(time, writer, NEW + 1, key="k1.0")
     run.final_reads(8000, "n1", OLD)
