@@ -44,12 +44,15 @@ def count_run(
                 takeovers=None if stops_all(fault, members) else _count_takeovers(leaders, fault.began, end),
             )
         )
+    silent = sorted(set(members) - {source.replica for source in activity.times_by_source})
+    last_role_by_replica = {role.replica: role.role for role in roles if role.role}
+    unused: Successes = {last_role_by_replica.get(replica, replica): {} for replica in silent}
     return RunCounts(
         kinds=sorted(activity.kinds, key=lambda kind: (kind.level, kind.name)),
         before=between(0, starts[0]),
         faults=rows,
         final=between(activity.final_reads_at, math.inf),
-        total=between(0, math.inf),
+        total=dict(sorted((unused | between(0, math.inf)).items())),
     )
 
 

@@ -92,7 +92,7 @@ class RunCounts:
     final: Successes = field(default_factory=dict)
     """The final reads."""
     total: Successes = field(default_factory=dict)
-    """The whole run."""
+    """The whole run. It also names the roles or replicas that have served nothing."""
 
     def successes(
         self, *, is_write: bool | None = None, level: str | None = None, period: Successes | None = None

@@ -66,8 +66,8 @@ def test_the_table_is_stored_with_the_results():
 
 def test_the_page_shows_each_period_with_its_zeros():
     page = " ".join(render("report_counts.html", run=RunResult(Path(), counts=failover())).split())
-    assert "during #4 (pause)<br><small>1 other replica took over" in page
-    assert "during #15 (network)<br><small>no other replica took over" in page
+    assert "after #4<br><small>1 other replica had taken over" in page
+    assert "after #15<br><small>no other replica had taken over" in page
     assert page.count('<td class="number">0</td>') == 31
 
 
@@ -76,7 +76,7 @@ def test_without_roles_operations_count_by_replica_and_no_takeover_is_claimed():
     run.inject("pause", ["n1"])
     run.send("write", "a", 2, replica="n2")
     counts = run.evidence().counts
-    assert counts.total == {"n1": {"read": 1, "write": 1}, "n2": {"write": 1}}
+    assert counts.total == {"n1": {"read": 1, "write": 1}, "n2": {"write": 1}, "n3": {}}
     assert counts.faults == [FaultRow(number=4, kind="pause", had_effect=True, during={"n2": {"write": 1}})]
 
 
@@ -103,6 +103,12 @@ def test_neither_a_reelection_nor_an_election_after_a_total_outage_is_a_takeover
     assert run.evidence().counts.faults[0].takeovers == takeovers
 
 
+def test_a_role_that_has_served_nothing_is_named():
+    run = with_data()
+    run.lead("n1")
+    assert run.evidence().counts.total == {"follower": {}, "leader": {"read": 1, "write": 1}}
+
+
 def test_nobody_can_take_over_from_a_single_replica():
     run = with_data(replicas=1)
     run.lead("n1")
@@ -120,6 +126,7 @@ def test_transactions_count_at_the_level_at_which_they_ran():
     assert counts.total == {
         "n1": {"writing transaction at read committed": 1},
         "standby": {"read-only transaction at repeatable read": 1},
+        "n3": {},
     }
     assert counts.kinds[-1] == OperationKind("writing transaction at serializable", True, "serializable")
     assert [counts.successes(level=level) for level in ("read committed", "serializable")] == [1, 0]
@@ -130,4 +137,4 @@ def test_a_dequeue_that_finds_nothing_is_no_write():
     run.send("enqueue", "q", 1)
     run.send("dequeue", "q", result=1)
     run.send("dequeue", "q")
-    assert run.evidence().counts.total == {"n1": {"enqueue": 1, "dequeue": 1, "dequeue without effect": 1}}
+    assert run.evidence().counts.total["n1"] == {"enqueue": 1, "dequeue": 1, "dequeue without effect": 1}
