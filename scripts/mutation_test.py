@@ -1,43 +1,42 @@
 """Measures with mutmut how many small changes to the rules behind verdicts the unit tests notice (`make test-mutants`).
 
-Each module is mutated in a temporary copy of the project. mutmut skips decorated functions and everything outside of
+The modules are mutated in a temporary copy of the project. mutmut skips decorated functions and everything outside of
 functions, so `expose_to_mutmut` first rewrites these parts into an equivalent form that mutmut does not skip.
-`mutation_plugin.py` applies the mutants of constants.
+`mutation_plugin.py` tests the mutants.
 """
 
 from __future__ import annotations
 
 import argparse
 import ast
-import json
 import os
-import re
 import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import NamedTuple
-
-import grimp
 
 ROOT = Path(__file__).resolve().parent.parent
 MIN_KILL_RATE = 0.9
 
-_CELL_TESTS = ["diagnosis/test_guarantees.py", "diagnosis/test_held_rules.py"]
+_HARNESS = ROOT / "rashomon" / "harness"
+_DIAGNOSIS = sorted(path for path in (_HARNESS / "diagnosis").rglob("*.py") if path.name != "__init__.py")
+_DIAGNOSIS_TESTS = [
+    "diagnosis",
+    "checkers/test_deletes.py",
+    "explore/test_finding_order.py",
+    "explore/test_real_steps.py",
+]
+_DIAGNOSIS_TESTS += ["report/test_headline.py", "report/test_report_log_lines.py"]
 _FINDING_TESTS = ["explore/test_finding_rules.py", "explore/test_finding_order.py"]
 TESTS_BY_MODULE = {
     "checkers/run/conditions.py": ["checkers/test_conditions.py", "checkers/test_run_verdict.py"],
     "checkers/run/readings.py": ["checkers/test_readings.py"],
     "checkers/run/reversals.py": ["checkers/test_reversals.py"],
     "outcome.py": ["test_tally.py"],
-    "diagnosis/activity.py": [*_CELL_TESTS, "diagnosis/test_activity.py"],
-    "diagnosis/damage.py": ["diagnosis/test_damage.py"],
-    "diagnosis/exposure.py": _CELL_TESTS,
-    "diagnosis/guarantees.py": [*_CELL_TESTS, "diagnosis/test_hidden_violations.py"],
-    "diagnosis/held_rules.py": [*_CELL_TESTS, "diagnosis/test_rule_table.py"],
-    "diagnosis/consistency.py": ["diagnosis/test_consistency_table.py"],
+    **{path.relative_to(_HARNESS).as_posix(): _DIAGNOSIS_TESTS for path in _DIAGNOSIS},
     "explore/real/confirmations.py": ["explore/test_confirmations.py"],
     "explore/real/findings.py": _FINDING_TESTS,
     "explore/real/grouping.py": _FINDING_TESTS,
@@ -51,17 +50,24 @@ TESTS_BY_MODULE = {
     "call_server/files.py": ["clusters/test_changed_files.py"],
     "call_server/points.py": ["clusters/test_point_watch.py"],
 }
-"""Modules are below `rashomon/harness/`, and test files below `tests/harness/`."""
+"""Modules are below `rashomon/harness/`, and test files or directories below `tests/harness/`."""
 
 _UNIT_TESTS = "not (slow or long or docker or lint)"
-# pytest starts once for each mutant, so it loads only the plugins that the project's configuration needs.
-_PYTEST_OPTIONS = ["-m", _UNIT_TESTS, "--tb=no", "-p", "timeout", "-p", "xdist", "-p", "scripts.mutation_plugin"]
-_PYTEST_OPTIONS += ["-p", "no:cacheprovider", "-p", "no:unraisableexception"]
-_TIMEOUT_CONSTANT = 6  # mutmut waits 15 times as many seconds, so that a busy machine does not kill a mutant
-_KILLED = ("killed", "timeout")
+# Each test runs thousands of times, so pytest loads only the plugins that the project's configuration needs.
+_PYTEST_OPTIONS = ["-q", "-m", _UNIT_TESTS, "--assert=plain", "--capture=sys", "-p", "scripts.mutation_plugin"]
+_PYTEST_OPTIONS += [
+    "-p",
+    "xdist",
+    "-p",
+    "timeout",
+    "--timeout=0",
+    "-p",
+    "no:cacheprovider",
+    "-p",
+    "no:unraisableexception",
+]
 _NOT_COPIED = (".*", "results", "build", "dist", "site", "htmlcov", "*.egg-info")
-_CONTROL = "UNUSED_CONTROL"
-"""A constant that is added to each module. If its mutant is killed, the tests fail for another reason than the mutants."""
+CONSTANT_PREFIX = "value_of_"
 _CONSTANT_AS_FUNCTION = """
 _elements = lambda *elements: elements
 def value_of_{name}(): return {expression}
@@ -75,7 +81,11 @@ class Score(NamedTuple):
 
     @property
     def rate(self) -> float:
-        return self.killed / self.total
+        return self.killed / self.total if self.total else 1
+
+    @property
+    def is_too_low(self) -> bool:
+        return self.rate < MIN_KILL_RATE
 
 
 # ---- Rewriting what mutmut would skip
@@ -142,79 +152,46 @@ def _without_decorators(statement: ast.stmt) -> list[ast.stmt]:
     return [statement, *(ast.parse(f"{name} = {decorator}({name})").body[0] for decorator in decorators)]
 
 
-# ---- Running mutmut
+# ---- Running the tests
 
 
-def prepare(directory: Path, module: str) -> None:
-    """Give mutmut a project with only this module. It runs the tests in `mutants/`, which has everything else."""
-    path = Path("rashomon/harness", module)
+def prepare(directory: Path, modules: Iterable[str]) -> None:
+    """Copy the project, rewrite the modules in the copy, and add the configuration that mutmut needs."""
     not_copied = {entry.name for pattern in _NOT_COPIED for entry in ROOT.glob(pattern)}
-    shutil.copytree(
-        ROOT, directory / "mutants", symlinks=True, ignore=lambda parent, _: not_copied if Path(parent) == ROOT else ()
-    )
-    (directory / "mutants" / path).unlink()
-    (directory / path).parent.mkdir(parents=True)
-    source = f"{(ROOT / path).read_text('utf-8')}{_CONTROL} = 0"
-    (directory / path).write_text(expose_to_mutmut(source), "utf-8")
-    name = ".".join(path.with_suffix("").parts)
-    imports = grimp.build_graph("rashomon", exclude_type_checking_imports=True, cache_dir=None)
-    importers = ",".join(imports.find_downstream_modules(name))
-    settings = {
-        "source_paths": ["rashomon"],
-        "pytest_add_cli_args": [*_PYTEST_OPTIONS, f"--mutated-module={name}", f"--importers={importers}"],
-        "pytest_add_cli_args_test_selection": [f"tests/harness/{file}" for file in TESTS_BY_MODULE[module]],
-        "timeout_constant": _TIMEOUT_CONSTANT,
-        "use_git_change_detection": False,
-    }
-    lines = [(ROOT / "pyproject.toml").read_text("utf-8"), "[tool.mutmut]"]
-    lines += [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
-    (directory / "pyproject.toml").write_text("\n".join(lines), "utf-8")
+    shutil.copytree(ROOT, directory, symlinks=True, ignore=lambda parent, _: not_copied if Path(parent) == ROOT else ())
+    for module in modules:
+        path = directory / "rashomon" / "harness" / module
+        path.write_text(expose_to_mutmut(path.read_text("utf-8")), "utf-8")
+    with (directory / "pyproject.toml").open("a", encoding="utf-8") as file:
+        file.write('\n[tool.mutmut]\nsource_paths = ["rashomon"]\n')
 
 
-def mutmut(directory: Path, *arguments: str) -> str:
-    environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [Path(sys.executable).with_name("mutmut"), *arguments]
-    process = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True)
-    if process.returncode:
-        sys.exit(f"{process.stdout[-5000:]}{process.stderr}\n`mutmut {arguments[0]}` failed in a copy of the project.")
-    return process.stdout
-
-
-def measure(module: str, jobs: int, shows_survivors: bool) -> Score:
+def measure(modules: Collection[str], options: Iterable[str]) -> int:
+    """Print the score of each module, and return pytest's exit code."""
+    tests = sorted({f"tests/harness/{file}" for module in modules for file in TESTS_BY_MODULE[module]})
+    command = [sys.executable, "-m", "pytest", *_PYTEST_OPTIONS, *options, *tests]
+    command += [f"--mutate={module}" for module in modules]
     with tempfile.TemporaryDirectory(prefix="rashomon-mutants-") as name:
-        directory = Path(name)
-        prepare(directory, module)
-        mutmut(directory, "run", "--max-children", str(jobs))
-        listing = mutmut(directory, "results", "--all", "true")
-        status_by_mutant = dict(re.findall(r"^ +(\S+): (.+)$", listing, re.MULTILINE))
-        (control,) = [mutant for mutant in status_by_mutant if _CONTROL in mutant]
-        if status_by_mutant.pop(control) != "survived":
-            sys.exit(f"The tests of {module} fail without a change of its behavior, so its mutants cannot be counted.")
-        survivors = [mutant for mutant, status in status_by_mutant.items() if status not in _KILLED]
-        for mutant in survivors if shows_survivors else ():
-            print(mutmut(directory, "show", mutant))
-    return Score(len(status_by_mutant) - len(survivors), len(status_by_mutant))
+        project = Path(name, "project")
+        prepare(project, modules)
+        environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "TMPDIR": name}
+        return subprocess.run(command, cwd=project, env=environment).returncode
 
 
 def print_score(name: str, score: Score) -> None:
-    remark = f"  below {MIN_KILL_RATE:.0%}" if score.rate < MIN_KILL_RATE else ""
-    print(f"{name:32} {score.killed:6} {score.total:7} {score.rate:7.1%}{remark}", flush=True)
+    remark = f"  below {MIN_KILL_RATE:.0%}" if score.is_too_low else ""
+    print(f"{name:48} {score.killed:6} {score.total:7} {score.rate:7.1%}{remark}", flush=True)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="Print the share of each module's mutants that the unit tests kill.")
     parser.add_argument("modules", nargs="*", help="test only these modules, and show their surviving mutants")
-    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="the number of mutants to test at once")
+    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="the number of modules to test at once")
     arguments = parser.parse_args()
     if unknown := [module for module in arguments.modules if module not in TESTS_BY_MODULE]:
         parser.error(f"unknown module {unknown[0]}: choose from {', '.join(TESTS_BY_MODULE)}")
-    print(f"{'module':32} killed mutants    rate", flush=True)
-    scores = []
-    for module in arguments.modules or TESTS_BY_MODULE:
-        scores.append(measure(module, arguments.jobs, shows_survivors=bool(arguments.modules)))
-        print_score(module, scores[-1])
-    print_score("total", Score(sum(score.killed for score in scores), sum(score.total for score in scores)))
-    return 0 if all(score.rate >= MIN_KILL_RATE for score in scores) else 1
+    options = [f"--jobs={arguments.jobs}", *(["--show-survivors"] if arguments.modules else [])]
+    return measure(arguments.modules or TESTS_BY_MODULE, options)
 
 
 if __name__ == "__main__":
