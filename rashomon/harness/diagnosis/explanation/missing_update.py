@@ -70,6 +70,9 @@ class MissingUpdate:
         receipts = self._first_receipts(carriers)
         if self.node in receipts:
             return self._lost_after_receipt(element, carriers, receipts)
+        # n1: write 1   (a snapshot to n2)   1 from n2 to n3       the route is unknown, but the value has arrived
+        if any(message.target == self.node and message.arrival_ns <= self.read_ns for message in carriers):
+            return None
         is_uncertain = fields.may_have_received(self.node, self.added_ns, self.read_ns)
         may_be_late = self.acknowledged_ns is not None and not (is_uncertain or self.is_before_read)
         if may_be_late and (late := self._late_arrival(every_carrier)):

@@ -61,7 +61,7 @@ class SightedValue:
 
     def may_have_received(self, node: str, first_ns: float, last_ns: float) -> bool:
         mentions = (message for message in self.mentions if message.target == node and message.arrival_ns <= last_ns)
-        if any(self._may_be_fetched(message) for message in mentions):
+        if self.arrivals(node, last_ns) or any(self._may_be_fetched(message) for message in mentions):
             return True
         return self._visibility.may_have_hidden(self.tracer, self.entry, node, last_ns)
 
