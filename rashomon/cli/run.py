@@ -201,7 +201,7 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec], is
     elif all(case.cluster_kind.is_simulated for case in cases):
         command = f"rashomon explore {name} --minutes {1 if cases[0].cluster_kind.has_virtual_time else 10}"
     out.print(f"  {command}", markup=False, soft_wrap=True)
-    choices = [choice for case in cases for stream in case.nemesis.streams for choice in stream.choices]
+    choices = [choice for case in cases for choice in case.nemesis.choices]
     targets = {target for choice in choices for target in targets_in(choice.options)}
     leader_roles = {make_system(case.system.name).leader_role for case in cases} - {None}
     if leader_roles and not targets & {"leader", "primary", *leader_roles}:

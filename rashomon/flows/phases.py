@@ -113,7 +113,7 @@ class FlowPhases(Phases):
         traffic = RequestTraffic(self._cluster, self._history.now, self._sleep)
         spec = self._spec
         history = self._history
-        faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
+        faults = spec.nemesis.choices
         injector = StepInjector(self._cluster, self.nemesis, traffic.watch, history.now, spec.seed, delivers=False)
         interrupter = RequestInterrupter(faults, injector, sender, traffic, pool, self._stopped)
         outcomes = self.clients.outcomes

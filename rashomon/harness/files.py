@@ -159,3 +159,8 @@ def is_code(path: Path) -> bool:
         is_program = _CODE_SUFFIX.fullmatch(path.suffix) is not None if path.suffix else os.access(path, os.X_OK)
         return is_program and path.is_file()
     return False
+
+
+def size_of_files(directory: Path) -> int:
+    """Return the bytes of all files below a directory, without following symbolic links."""
+    return sum(file.lstat().st_size for file in directory.rglob("*") if not file.is_dir())

@@ -299,8 +299,7 @@ class OrderedReplicas(ReplicaSet):
         """Wait for a condition, and return whether it holds. Raises `ClusterError` if a replica exits."""
 
         def is_met() -> bool:
-            for death in self.deaths():
-                raise ClusterError(death.sentence, replica=death.replica, exit_code=death.exit_code)
+            self.require_no_death()
             return condition()
 
         return wait_until(is_met, seconds)

@@ -38,12 +38,10 @@ def check_requirements(cases: Sequence[RunSpec]) -> None:
 
 def check_upgrades(case: RunSpec) -> None:
     """Raise `MissingAbility` if a fault would restart replicas with software that is not installed."""
-    faults = [(choice.fault, choice.options) for stream in case.nemesis.streams for choice in stream.choices]
-    faults += [(fault.fault, fault.options) for fault in (case.scenario.faults if case.scenario else ())]
-    for name, options in faults:
-        changes = make_fault(name, options).changed_system_options
+    for planned in case.planned_faults:
+        changes = make_fault(planned.fault, planned.options).changed_system_options
         if changes and (missing := make_system(case.system.name, case.system.options).missing_for_upgrade(changes)):
-            raise MissingAbility(f"{name}: {missing}")
+            raise MissingAbility(f"{planned.fault}: {missing}")
 
 
 def _systems_of(cases: Sequence[RunSpec]) -> list[tuple[RunSpec, System]]:

@@ -71,8 +71,7 @@ def check_case(case: RunSpec) -> None:
     _check_machine(case, system)
     for stream in case.nemesis.streams:
         _check_trigger(case, system, stream.trigger)
-    streams = [choice for stream in case.nemesis.streams for choice in stream.choices]
-    for choice in [*streams, *(case.scenario.faults if case.scenario is not None else ())]:
+    for choice in case.planned_faults:
         check_fault_options(choice.fault, choice.options)
         _check_fault(case, system, choice)
     for operation in case.scenario.operations if case.scenario is not None else ():

@@ -18,12 +18,7 @@ _MANY_REPLICAS = 5
 def require_first_start(replicas: ReplicaSet) -> None:
     """Raise `ClusterError` if a replica of a new cluster has exited."""
     if replicas.are_new:
-        _require_no_death(replicas)
-
-
-def _require_no_death(replicas: ReplicaSet) -> None:
-    if deaths := replicas.deaths():
-        raise ClusterError(deaths[0].sentence, replica=deaths[0].replica, exit_code=deaths[0].exit_code)
+        replicas.require_no_death()
 
 
 def assemble(replicas: ReplicaSet, deadline: float) -> None:
@@ -35,7 +30,7 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
     while command and (
         reason := replicas.host.execute(place, command, variables, max(0.0, deadline - timing.monotonic()))
     ):
-        _require_no_death(replicas)
+        replicas.require_no_death()
         if timing.monotonic() > deadline:
             raise ClusterError(f"`assemble` did not succeed within {replicas.ready_seconds:g} s: {reason}")
         notices.report(lambda: f"`assemble` fails: {reason}")
@@ -67,7 +62,7 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
         )
         if not (preparing or missing) and (replicas.leader_role is None or replicas.leader_role in roles):
             return
-        _require_no_death(replicas)
+        replicas.require_no_death()
         if not unreadable:
             unreadable_since = None
         elif timing.monotonic() - (unreadable_since := unreadable_since or timing.monotonic()) > tolerance_seconds:

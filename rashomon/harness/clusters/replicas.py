@@ -436,6 +436,11 @@ class ReplicaSet:
 
     # Deaths
 
+    def require_no_death(self) -> None:
+        """Raise `ClusterError` if a replica has exited unexpectedly."""
+        for death in self.deaths():
+            raise ClusterError(death.sentence, replica=death.replica, exit_code=death.exit_code)
+
     def deaths(self) -> list[Death]:
         """Return a `Death` for each unexpected exit of a replica since the last call. Replicas stopped by `kill` are
         not included.

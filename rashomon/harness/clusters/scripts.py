@@ -64,8 +64,7 @@ class ClusterScripts:
         """Repeat `ready` on a new cluster. Raises `ClusterError` if a replica exits or the script never succeeds."""
 
         def wait(seconds: float) -> None:
-            if deaths := self._replicas.deaths():
-                raise ClusterError(deaths[0].sentence, replica=deaths[0].replica, exit_code=deaths[0].exit_code)
+            self._replicas.require_no_death()
             timing.sleep(seconds)
 
         if (problem := run_steps(self.repeat("ready"), wait)) and not self.interrupt.is_set():

@@ -134,8 +134,7 @@ class Supervisor:
 
     def _pause(self) -> bool:
         """Raise `ClusterError` if a container has exited for good, or else wait briefly. Returns whether to give up."""
-        if deaths := self._replicas.deaths():
-            raise ClusterError(deaths[0].sentence, replica=deaths[0].replica, exit_code=deaths[0].exit_code)
+        self._replicas.require_no_death()
         return self._interrupt.wait(_POLL_SECONDS)
 
     def _can_start(self, instance: Instance) -> bool:

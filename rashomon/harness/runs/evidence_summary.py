@@ -18,6 +18,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from rashomon.faults.traits import NETWORK_CATEGORIES
 from rashomon.harness.checkers.run.availability import measure
+from rashomon.harness.checkers.run.downtime import merge
 from rashomon.harness.checkers.run.fault_evidence import describe_failed_healings
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
@@ -100,14 +101,8 @@ def join_outages(warnings: Sequence[str]) -> list[str]:
 
 def _windows(injections: Sequence[RecordedInjection]) -> list[tuple[int, int]]:
     """Return the time intervals during which at least one of the faults was in effect."""
-    windows: list[tuple[int, int]] = []
     effects = [(injection.applied_at, injection.healing_at) for injection in injections]
-    for begin, end in sorted((begin, end) for begin, end in effects if begin is not None and end is not None):
-        if windows and begin <= windows[-1][1]:
-            windows[-1] = (windows[-1][0], max(windows[-1][1], end))
-        else:
-            windows.append((begin, end))
-    return windows
+    return merge((begin, end) for begin, end in effects if begin is not None and end is not None)
 
 
 def _untested_categories(injections: Sequence[RecordedInjection], leader_role: str | None) -> Iterator[str]:

@@ -43,9 +43,11 @@ def unknown_script(spec: RunSpec) -> str | None:
 
 def _script_keys(spec: RunSpec) -> dict[str, list[str]]:
     """Map each script to its record. A record starts with an empty word, so that it never permits a program's command."""
-    faults = [(choice.fault, choice.options) for stream in spec.nemesis.streams for choice in stream.choices]
-    faults += [(fault.fault, fault.options) for fault in (spec.scenario.faults if spec.scenario else ())]
-    scripts = [options.get(key) for name, options in faults for key in recorded_fault_traits(name).script_options]
+    scripts = [
+        planned.options.get(key)
+        for planned in spec.planned_faults
+        for key in recorded_fault_traits(planned.fault).script_options
+    ]
     return {str(script): ["", spec.system.name, str(script)] for script in scripts if script}
 
 

@@ -396,9 +396,7 @@ class RealRun:
         files = {replica: self.directory / "logs" / f"{replica}.acts.jsonl" for replica in self.spec.replica_names}
         if not all(path.exists() for path in files.values()):
             return
-        streams, scenario = self.spec.nemesis.streams, self.spec.scenario
-        faults = {choice.fault for stream in streams for choice in stream.choices}
-        faults |= {fault.fault for fault in (scenario.faults if scenario else ())}
+        faults = {planned.fault for planned in self.spec.planned_faults}
         if self.spec.interactive:
             faults |= {injection.fault for injection in find_injections(history.recorded())}
         wipes = any(fault_traits(name).loses_data for name in faults)

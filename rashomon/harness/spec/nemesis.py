@@ -83,6 +83,11 @@ class NemesisSpec(Spec):
     )
 
     @property
+    def choices(self) -> list[FaultChoice]:
+        """The faults of all streams."""
+        return [choice for stream in self.streams for choice in stream.choices]
+
+    @property
     def point_streams(self) -> list[FaultStream]:
         """The streams that are triggered at crash points. A valid run has at most one."""
         return [stream for stream in self.streams if stream.trigger is not None and stream.trigger.call]

@@ -389,11 +389,14 @@ class RunSpec(ExtensibleSpec):
     )
 
     @property
+    def planned_faults(self) -> list[FaultChoice | ScenarioFault]:
+        """The faults of the nemesis and of the scenario, each with its name and its options."""
+        return [*self.nemesis.choices, *(self.scenario.faults if self.scenario else ())]
+
+    @property
     def allowed_faults(self) -> frozenset[str]:
         """The names of all faults that occur in this run, or in the case from which it was generated."""
-        scheduled = {choice.fault for stream in self.nemesis.streams for choice in stream.choices}
-        listed = {fault.fault for fault in self.scenario.faults} if self.scenario else set()
-        return frozenset(self.nemesis.allowed) | scheduled | listed
+        return frozenset(self.nemesis.allowed).union(planned.fault for planned in self.planned_faults)
 
     @property
     def ballast_mib(self) -> int:
@@ -419,9 +422,7 @@ class RunSpec(ExtensibleSpec):
     @property
     def loses_power(self) -> bool:
         """Whether a fault of the run has `power: true`."""
-        options = [choice.options for stream in self.nemesis.streams for choice in stream.choices]
-        options += [fault.options for fault in (self.scenario.faults if self.scenario else ())]
-        return any(fault_options.get("power") for fault_options in options)
+        return any(planned.options.get("power") for planned in self.planned_faults)
 
     @property
     def cluster_kind(self) -> ClusterKind:
@@ -456,8 +457,7 @@ class RunSpec(ExtensibleSpec):
         """Yield each name in this spec that refers to external code: a `package.module:Class`, or a system
         description's path.
         """
-        faults = [choice.fault for stream in self.nemesis.streams for choice in stream.choices]
-        faults += [fault.fault for fault in self.scenario.faults] if self.scenario is not None else []
+        faults = [planned.fault for planned in self.planned_faults]
         faults += self.failover_plan.faults if self.failover_plan is not None else []
         names = self.system.name, *self.system.bugs, self.machine, self.workload.name, *faults, *self.checks.checkers
         yield from (name for name in dict.fromkeys(names) if source_of(name).is_external)

@@ -9,7 +9,7 @@ from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
-from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec
+from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, Named, NemesisSpec
 from rashomon.simulation.generate.option_values import log_uniform, randomize_options, run_rng
 from rashomon.simulation.generate.targeted_faults import (
     FaultSpace,
@@ -29,10 +29,6 @@ _SECONDS_TO_FIND_LEADER = 1.5
 _SECONDS_BETWEEN_CHANGES = (0.3, 2.0)
 _LASTING_SKEW_SHARE = 0.25
 _SKEWS_PER_RUN = 4
-
-
-def named_faults(case: RunSpec) -> list[FaultChoice]:
-    return [choice for stream in case.nemesis.streams for choice in stream.choices]
 
 
 def generate_nemesis(

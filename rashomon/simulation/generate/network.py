@@ -119,7 +119,7 @@ def rare_delays(seed: int) -> dict[str, Any]:
 
 def _possible_minorities(case: RunSpec) -> Sequence[str]:
     """Return what the liveness check may do to the minority: kill it, or cut it off as the campaign's partitions do."""
-    choices = [choice for stream in case.nemesis.streams for choice in stream.choices]
+    choices = case.nemesis.choices
     return ("killed", *sorted({kind for choice in choices for kind in _minorities(choice)}))
 
 

@@ -12,7 +12,7 @@ from rashomon.harness.spec.require import RequireSpec
 from rashomon.harness.spec.run import ClientsSpec, ExploreSpec, FaultChoice, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.simulation.generate.failovers import add_failovers
-from rashomon.simulation.generate.nemesis import generate_nemesis, named_faults
+from rashomon.simulation.generate.nemesis import generate_nemesis
 from rashomon.simulation.generate.network import rare_delays
 from rashomon.simulation.generate.option_values import log_uniform, run_rng
 from rashomon.simulation.generate.programs import implied_faults
@@ -78,7 +78,7 @@ def generate_program_run(case: RunSpec, seed: int) -> RunSpec:
 
 def _fault_space(spec: RunSpec, allowed: ExploreSpec, duration: float, seed: int) -> FaultSpace:
     context = _fault_context(spec)
-    pool = named_faults(spec) + [FaultChoice(fault=name) for name in implied_faults(spec)]
+    pool = spec.nemesis.choices + [FaultChoice(fault=name) for name in implied_faults(spec)]
     return FaultSpace(
         context,
         pool,

@@ -14,7 +14,7 @@ from rashomon.faults.schedule import plan_injections
 from rashomon.harness.spec.require import RequireSpec
 from rashomon.harness.spec.run import ClientsSpec, ExploreSpec, Named, RunSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
-from rashomon.simulation.generate.nemesis import generate_nemesis, named_faults
+from rashomon.simulation.generate.nemesis import generate_nemesis
 from rashomon.simulation.generate.network import estimate_operation_seconds, farthest_delay_ms, randomize_network
 from rashomon.simulation.generate.option_values import free_options, is_free, log_uniform, run_rng
 from rashomon.simulation.generate.settings import CLUSTER_SIZES, MIN_SECONDS, choose_replicas, randomize_workload
@@ -107,7 +107,7 @@ def _fault_space(spec: RunSpec, timers: Sequence[float]) -> FaultSpace:
         changes_members=protocol.changes_members,
         roles=protocol.roles,
     )
-    pool = named_faults(spec)
+    pool = spec.nemesis.choices
     return FaultSpace(context, pool, aimable=pool, timers=timers, declared_events=possible_triggers(spec.system.name))
 
 

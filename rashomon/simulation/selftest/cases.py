@@ -16,7 +16,7 @@ from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import builtin_faults
-from rashomon.harness.spec.run import ExploreSpec, FaultChoice, NemesisSpec, RunSpec
+from rashomon.harness.spec.run import ExploreSpec, NemesisSpec, RunSpec
 from rashomon.node.bugs import Bug, bugs_of
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.node.registry import UnknownName, unknown_name
@@ -115,8 +115,8 @@ def tolerated_faults(protocol: str) -> tuple[str, ...]:
     """
     promised = promised_cases(protocol)
     membership = builtin_faults("membership")
-    changes = [fault.fault for spec in promised for fault in _faults(spec) if fault.fault in membership]
-    return tuple(dict.fromkeys([*(fault.fault for spec in promised[:1] for fault in _faults(spec)), *changes]))
+    changes = [fault.fault for spec in promised for fault in spec.nemesis.choices if fault.fault in membership]
+    return tuple(dict.fromkeys([*(fault.fault for spec in promised[:1] for fault in spec.nemesis.choices), *changes]))
 
 
 def cases(protocols: Sequence[str] = (), bugs: Sequence[str] = (), sorts: Sequence[str] = ()) -> list[Case]:
@@ -201,7 +201,7 @@ def _hinted_bugs(spec: RunSpec) -> list[type[Bug]]:
 def _only_relevant_faults(spec: RunSpec) -> RunSpec:
     """Return the case with only the faults that are known to expose its seeded bug. If none is known, keep all faults."""
     names = {fault for bug in _hinted_bugs(spec) for fault in bug.shows_under}
-    faults = [fault for fault in _faults(spec) if fault.fault in names]
+    faults = [fault for fault in spec.nemesis.choices if fault.fault in names]
     if not faults:
         return spec
     stream = spec.nemesis.streams[0].model_copy(update={"choices": faults})
@@ -223,11 +223,7 @@ def _only_relevant_triggers(spec: RunSpec) -> RunSpec:
 
 def _count_faults(names: Collection[str], spec: RunSpec) -> int:
     """Return how many of these faults the case has."""
-    return len({fault.fault for fault in _faults(spec)}.intersection(names))
-
-
-def _faults(spec: RunSpec) -> list[FaultChoice]:
-    return [choice for stream in spec.nemesis.streams for choice in stream.choices]
+    return len({fault.fault for fault in spec.nemesis.choices}.intersection(names))
 
 
 @functools.cache

@@ -131,7 +131,7 @@ def similar_planned_runs(spec: RunSpec, first_number: int, min_replicas: int) ->
     """Yield runs with random plans that use the run's kinds of faults. There are none if the program has no leader."""
     if not spec.allowed_faults or spec.replicas < MIN_REPLICAS:
         return
-    faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
+    faults = spec.nemesis.choices
     # Options that the campaign does not state were chosen at random.
     faults = [
         fault.model_copy(

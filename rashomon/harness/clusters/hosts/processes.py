@@ -24,6 +24,7 @@ from rashomon.harness.clusters.executables.traced_start import WRITES_INTERCEPTE
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
+from rashomon.harness.files import size_of_files
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.interception import Interception
 from rashomon.harness.systems.system import Place, Programs, System
@@ -190,13 +191,13 @@ class Processes(Host):
 
     def empty(self, replica: str) -> WipeResult:
         directory = self._children.directory / replica
-        before = _size_bytes(directory)
+        before = size_of_files(directory)
         shutil.rmtree(directory, ignore_errors=True)
         shutil.rmtree(directory.with_name(f"{replica}.tmp"), ignore_errors=True)  # `Place.temporary`
         for marker in (PREPARING, PREPARED_ELSEWHERE):
             Path(marker.format(directory)).unlink(missing_ok=True)
         self._disks.after_erasing(replica)
-        return WipeResult(before, _size_bytes(directory))
+        return WipeResult(before, size_of_files(directory))
 
     def lose_unsynced(self, replica: str) -> int:
         return self._disks.lose_unsynced(replica)
@@ -250,7 +251,3 @@ def copy_logs(children: Children, directory: Path, max_bytes: int | None = None)
     for log in children.directory.glob("*.log"):
         copy_redacted(log, directory / log.name, max_bytes)
     return {}
-
-
-def _size_bytes(directory: Path) -> int:
-    return sum(file.lstat().st_size for file in directory.rglob("*") if not file.is_dir())

@@ -382,7 +382,7 @@ class Subject:
         """Return each set of options with which the campaign lists a fault. Without `faults`, the system's list counts."""
         if "faults" not in self.entry:
             return [dict(options) for name, options in self.system.survived_faults if name == fault]
-        choices = [choice for case in self.cases for stream in case.nemesis.streams for choice in stream.choices]
+        choices = [choice for case in self.cases for choice in case.nemesis.choices]
         return [
             {**_stated(choice), **choice.model_dump(include={"for_seconds"} & choice.model_fields_set)}
             for choice in choices
@@ -402,9 +402,7 @@ class Subject:
         """Return whether these faults may be active at the same time. If the campaign lists faults, one case must have
         them all.
         """
-        kinds = [
-            Counter(choice.fault for stream in case.nemesis.streams for choice in stream.choices) for case in self.cases
-        ]
+        kinds = [Counter(choice.fault for choice in case.nemesis.choices) for case in self.cases]
         return "faults" not in self.entry or any(Counter(faults) <= stated for stated in kinds)
 
 

@@ -15,6 +15,7 @@ from rashomon.harness.clusters.executables.inside import PREPARE_FAILED
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.files import size_of_files
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.system import System
@@ -224,14 +225,14 @@ class ServerHost(Host):
 
     def empty(self, replica: str) -> WipeResult:
         target = self.replicas[replica]
-        directory, before = target.machine.directory, _size_bytes(target.machine.directory)
+        directory, before = target.machine.directory, size_of_files(target.machine.directory)
         _empty(directory)
         _empty(directory.with_name(f"{replica}.tmp"))
         target.machine.make_private_files()
         target.is_prepared = False
         self._disks.after_erasing(replica)
         self._add_step(target, "wipe")
-        return WipeResult(before, _size_bytes(directory))
+        return WipeResult(before, size_of_files(directory))
 
     # ---- scripts
 
@@ -314,7 +315,3 @@ def _empty(directory: Path) -> None:
             shutil.rmtree(path, ignore_errors=True)
         else:
             path.unlink()
-
-
-def _size_bytes(directory: Path) -> int:
-    return sum(file.lstat().st_size for file in directory.rglob("*") if not file.is_dir())
