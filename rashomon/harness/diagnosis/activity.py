@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from rashomon.harness.history.ballast import VALUE_LENGTH, is_ballast_key
-from rashomon.harness.history.counts import DEQUEUE, OperationKind
+from rashomon.harness.history.counts import DEQUEUE, CountedKind
 from rashomon.harness.history.events import FINAL_READS, HARNESS, SERVER_ROLE, Event
 from rashomon.harness.history.functions import DELETE, OVERWRITES
 from rashomon.harness.history.operations import TRANSACTION
@@ -27,7 +27,7 @@ class Source(NamedTuple):
     replica: str
     server_role: str
     """The role that an SQL server has reported with its response, or an empty string."""
-    kind: OperationKind
+    kind: CountedKind
 
 
 @dataclass
@@ -40,7 +40,7 @@ class Activity:
     writes: list[Change] = field(default_factory=list)
     written_bytes: list[int] = field(default_factory=lambda: [0])
     """The size of all values after each number of `writes`."""
-    kinds: set[OperationKind] = field(default_factory=set)
+    kinds: set[CountedKind] = field(default_factory=set)
     """The kinds of all operations, including those that have failed."""
     times_by_source: dict[Source, list[int]] = field(default_factory=dict)
     """The times of all successful responses."""
@@ -162,16 +162,16 @@ class ActivityReader:
         return list({change for key in self._finally_read for change in changes_by_key.get(key, ())})
 
 
-def _kind_of(response: Event, is_read: bool) -> OperationKind:
+def _kind_of(response: Event, is_read: bool) -> CountedKind:
     f, result = response["f"], response.get("result")
     if f == TRANSACTION:
         level = next((level_of_key(str(key)) for _, key, _ in response["value"]), "")
         is_on_standby = response.get(SERVER_ROLE) == STANDBY
-        return OperationKind.of_transaction(not is_read, level_on_standby(level) if is_on_standby else level)
+        return CountedKind.of_transaction(not is_read, level_on_standby(level) if is_on_standby else level)
     has_no_effect = result is None if f == DEQUEUE else result is False and f != DELETE
     if has_no_effect and not is_read and response["type"] == "ok":
-        return OperationKind(f"{f} without effect")
-    return OperationKind(f, not is_read)
+        return CountedKind(f"{f} without effect")
+    return CountedKind(f, not is_read)
 
 
 def _overwritten_keys(change: Operation) -> list[str]:

@@ -14,7 +14,7 @@ from rashomon.harness.checkers.guarantees import (
 )
 from rashomon.harness.diagnosis.fault_kinds import CRASH, DISK, NETWORK, NO_FAULT, PAUSE, POWER_LOSS, RESTART
 from rashomon.harness.history import counts
-from rashomon.harness.history.counts import MIB, Counts, OperationKind
+from rashomon.harness.history.counts import MIB, CountedKind, Counts
 from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.text import counted, list_first
 
@@ -67,7 +67,7 @@ ZEROS = (
     Zero(counts.PARTIAL_FILES, "no file was left partly written", (WRITES_KEPT,), (POWER_LOSS,), is_thin=False),
     *(
         Zero(name, f"no {name} committed", (TRANSACTIONS_ISOLATED,))
-        for name in (OperationKind.of_transaction(True, level).name for level in SQL_LEVELS)
+        for name in (CountedKind.of_transaction(True, level).name for level in SQL_LEVELS)
     ),
 )
 PHRASE_BY_ZERO = {zero.name: zero.phrase for zero in ZEROS}

@@ -45,7 +45,7 @@ Successes = dict[str, dict[str, int]]
 
 
 @dataclass(frozen=True)
-class OperationKind:
+class CountedKind:
     """A function, or for transactions, whether they write, and their SQL level."""
 
     name: str
@@ -56,7 +56,7 @@ class OperationKind:
     """The level of a transaction in a run that mixes levels."""
 
     @classmethod
-    def of_transaction(cls, is_write: bool, level: str) -> OperationKind:
+    def of_transaction(cls, is_write: bool, level: str) -> CountedKind:
         name = "writing transaction" if is_write else "read-only transaction"
         return cls(f"{name} at {level}" if level else name, is_write, level)
 
@@ -83,7 +83,7 @@ class FaultRow:
 class RunCounts:
     """A run's table of counts. An operation counts at the time of its response, under the role that was last observed."""
 
-    kinds: list[OperationKind] = field(default_factory=list)
+    kinds: list[CountedKind] = field(default_factory=list)
     """The kinds of operation that were sent."""
     before: Successes = field(default_factory=dict)
     """Before the first fault."""

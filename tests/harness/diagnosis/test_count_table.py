@@ -9,7 +9,7 @@ import pytest
 
 from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
 from rashomon.harness.checkers.run.liveness import observation
-from rashomon.harness.history.counts import FaultRow, OperationKind
+from rashomon.harness.history.counts import CountedKind, FaultRow
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.render import render
 from rashomon.harness.run_result import RunResult
@@ -128,7 +128,7 @@ def test_transactions_count_at_the_level_at_which_they_ran():
         "standby": {"read-only transaction at repeatable read": 1},
         "n3": {},
     }
-    assert counts.kinds[-1] == OperationKind("writing transaction at serializable", True, "serializable")
+    assert counts.kinds[-1] == CountedKind("writing transaction at serializable", True, "serializable")
     assert [counts.successes(level=level) for level in ("read committed", "serializable")] == [1, 0]
 
 
