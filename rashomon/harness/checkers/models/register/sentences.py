@@ -465,7 +465,7 @@ class _Explainer:
             before.append(self._acknowledged(older_writer))
         if witness is writer:
             before.append(self._acknowledged(writer))
-            observer = None if new in self.repeated else self._first_observer(new, late)
+            observer = None if new in self.repeated or new == self.initial else self._first_observer(new, late)
             if observer is not None:
                 before.append(self._fact(observer))
         else:
