@@ -117,12 +117,15 @@ def test_a_user_s_checker_chooses_its_own_names(tmp_path: Path) -> None:
     assert without_findings.results().as_expected
 
 
-@pytest.mark.parametrize(("key", "name"), [("x", LOST), ("y", STALE)])
-def test_a_stale_read_of_a_key_whose_writes_vanished_is_a_lost_write(key: str, name: str) -> None:
-    finding = Finding("linearizable", STALE, "so", key)
-    assert anomalies_of([CheckResult("linearizable", "violation", "", [finding], {"gone": {"by_key": {"x": 1}}})]) == [
-        name
-    ]
+@pytest.mark.parametrize(
+    ("caused_by", "expected", "name"), [(LOST, [LOST], LOST), (LOST, [], STALE), ("", [LOST], STALE)]
+)
+def test_a_stale_read_of_a_lost_key_counts_as_the_loss_only_if_that_is_expected(
+    caused_by: str, expected: list[str], name: str
+) -> None:
+    finding = Finding("linearizable", STALE, "so", "x", caused_by=caused_by)
+    check = CheckResult("linearizable", "violation", "", [finding], {"gone": {"by_key": {"x": 1}}})
+    assert anomalies_of([check], expected) == [name]
 
 
 def test_an_explored_run_names_its_anomalies() -> None:
