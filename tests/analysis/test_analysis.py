@@ -116,6 +116,12 @@ def test_the_damage_of_a_loss_is_the_count_of_its_run(staged):
     assert staged.analyze().findings[0].damage == "In one run, at least 6 acknowledged appends were lost."
 
 
+def test_a_finding_is_labelled_with_the_anomaly_of_its_proof(staged):
+    staged.add_stale_read()
+    staged.search.state.findings[0].anomalies.insert(0, "resurrected key")
+    assert "(also seen, but not in this proof: resurrected key)" in text_of(analysis_page(staged.analyze()))
+
+
 def test_a_run_without_a_stored_version_gets_none(staged):
     path = staged.add_stale_read() / "results.json"
     path.write_text(json.dumps({**json.loads(path.read_text()), "versions": {}}))
