@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.analysis.saved_runs import find_run
-from rashomon.analysis.stack_trace import continues_after_error, stack_trace
+from rashomon.analysis.stack_trace import stack_trace
 from rashomon.analysis.stored_setup import StoredSetup
 from rashomon.harness.checkers import guarantees
 from rashomon.harness.checkers.result import ReplicaExit
@@ -73,8 +73,6 @@ class AnalyzedFinding:
     steps: Sequence[str] = ()
     error: str = ""
     """The last error in the log of a crashed replica."""
-    is_error_doubtful: bool = False
-    """Whether ordinary output follows that error."""
     trace: str = ""
     proof: RunExcerpt | None = None
     stored: StoredSetup = field(default_factory=StoredSetup)
@@ -216,7 +214,6 @@ def _show_crash(finding: AnalyzedFinding, view: FindingView, run: RunDirectory, 
     finding.headline = view.cause or f"{crash.replica} crashed"
     finding.error = shorten(error.removeprefix("Caused by: "), _MAX_ERROR_LENGTH)
     finding.trace = stack_trace(run.logs.get(crash.replica, ""), error)
-    finding.is_error_doubtful = continues_after_error(finding.trace, error)
     if not finding.trace:
         return view
     event = f"At {view.ended / 1e9:.3f} s, {crash.replica} crashed: {crash.status}"

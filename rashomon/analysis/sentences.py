@@ -3,23 +3,25 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from rashomon.analysis.analysis import Analysis, SystemAnalysis
 from rashomon.analysis.findings import AnalyzedFinding
 from rashomon.analysis.isolation import level_sentences
-from rashomon.analysis.matrix import OPEN_STATES
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.cell_evidence import faults_in_plural
-from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, in_order
 from rashomon.harness.text import capitalize, counted, join_names
 
 _MAX_FINDINGS = 8
-_SENTENCE_BY_DOUBT = {
-    "missing": "data was missing {}, but the run did not wait long enough to prove a loss.",
-    "silent": "a replica did not serve again before the end of a run {}.",
+_TEXT_BY_STATE = {
+    "held": "showed no violation",
+    "thin": "showed no violation but had thin evidence",
+    "missing": "ended with missing data",
+    "silent": "ended with a replica that did not serve",
+    "unknown": "remained unknown",
+    "not tested": "went untested",
 }
 
 
@@ -61,10 +63,7 @@ def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
         if system.levels:
             opening = f"The isolation levels of {name_of(system)}:" if name_of(system) else ""
             paragraphs += map(Paragraph, [opening, *level_sentences(system.levels)])
-    differences = [
-        f"whether {join_names(guarantees)} {circumstances(kinds)}"
-        for kinds, guarantees in _by_kinds(analysis.matrix.differences).items()
-    ]
+    differences = [f"whether {name} {circumstances(kinds)}" for name, kinds in analysis.matrix.differences.items()]
     if differences:
         paragraphs.append(Paragraph(f"The results differ in {'; and in '.join(differences)}."))
     return [paragraph for paragraph in paragraphs if paragraph.text]
@@ -81,9 +80,7 @@ def circumstances(kinds: Sequence[str]) -> str:
 def _describe_finding(finding: AnalyzedFinding, system: str) -> str:
     """Return the text that follows the label of a finding."""
     where = " ".join(filter(None, [system and f"in {system}", circumstances(finding.kinds)]))
-    error = "The last error in its log was `{}`".format(finding.error.replace("`", "'")) if finding.error else ""
-    if error:
-        error += ", but other output followed, so that may not be the cause." if finding.is_error_doubtful else "."
+    error = "The last error in its log was `{}`.".format(finding.error.replace("`", "'")) if finding.error else ""
     sentences = [f"{where and ', '}{where}.", f"{finding.headline}.", *finding.crash_points, error, finding.damage]
     return " ".join(filter(None, sentences))
 
@@ -109,7 +106,7 @@ def _describe_search(analysis: Analysis) -> Iterator[str]:
 
 
 def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
-    """Yield the sentences about the cells without a violation, and about what is open."""
+    """Yield the verdict, and the number of cells in each state other than a finding."""
     tally = system.tally
     within = f" in {name}" if name else ""
     if not system.findings and tally.verdict == "valid":
@@ -119,35 +116,9 @@ def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
     if system.table is None:
         return
     cells = [cell for row in system.table.rows for cell in row.cells]
-    opening = f"in {name}, " if name and system.findings else ""
-    for kinds, guarantees in _by_kinds(_kinds_by_guarantee(system.table, "held")).items():
-        quoted = join_names([f'"{guarantee}"' for guarantee in guarantees])
-        yield capitalize(f"{opening}no violation of {quoted} was seen {circumstances(kinds)}.")
-        opening = ""
-    for state, sentence in _SENTENCE_BY_DOUBT.items():
-        if affected := in_order(kind for own in _kinds_by_guarantee(system.table, state).values() for kind in own):
-            yield capitalize(opening + sentence.format(circumstances(affected)))
-            opening = ""
-    if thin_cells := sum(bool(cell.thin) for cell in cells):
-        yield f"The evidence for {thin_cells} of these results is thin."
+    count_by_state = Counter("thin" if cell.thin else cell.state for cell in cells)
+    amounts = [f"{count_by_state[state]} {text}" for state, text in _TEXT_BY_STATE.items() if count_by_state[state]]
+    if amounts:
+        yield f"Of the {len(cells)} combinations of a guarantee and a kind of fault{within}, {join_names(amounts)}."
     if untried := len(system.setup.untried_patterns):
         yield f"The search has not tried {counted(untried, 'further fault pattern')} yet."
-    if open_cells := sum(cell.state in OPEN_STATES for cell in cells):
-        combinations = f"{len(cells)} combinations of a guarantee and a kind of fault"
-        yield capitalize(f"{opening}the search has no result for {open_cells} of the {combinations}.")
-        unsettled = [row.guarantee for row in system.table.rows if all(cell.state in OPEN_STATES for cell in row.cells)]
-        if unsettled and len(unsettled) < len(system.table.rows):
-            yield f"It has none at all on whether {join_names(unsettled)}."
-
-
-def _kinds_by_guarantee(table: ConsistencyTable, state: str) -> dict[str, list[str]]:
-    kinds = {row.guarantee: [cell.faults for cell in row.cells if cell.state == state] for row in table.rows}
-    return {guarantee: matching for guarantee, matching in kinds.items() if matching}
-
-
-def _by_kinds(kinds_by_guarantee: Mapping[str, Sequence[str]]) -> dict[tuple[str, ...], list[str]]:
-    """Group the guarantees that have the same kinds of fault."""
-    guarantees_by_kinds: dict[tuple[str, ...], list[str]] = {}
-    for guarantee, kinds in kinds_by_guarantee.items():
-        guarantees_by_kinds.setdefault(tuple(kinds), []).append(guarantee)
-    return guarantees_by_kinds

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.text import shorten
 
@@ -12,18 +10,6 @@ _MAX_LINES_AFTER = 16
 _MAX_LINE_LENGTH = 400
 _COMPARED_LENGTH = 80
 _CONTINUATIONS = (" ", "\t", "Caused by")
-_END_OF_PROCESS = re.compile(
-    r"exit|terminat|abort|shut|stop|halt|bye|signal|dump|trace|error|exception|fail|fatal|panic|goroutine|Node\.js|^\W*$",
-    re.IGNORECASE,
-)
-
-
-def continues_after_error(trace: str, error: str) -> bool:
-    """Return whether the result of `stack_trace` goes on with ordinary output, as if the program had survived the error."""
-    following = trace.rpartition(error[:_COMPARED_LENGTH].removesuffix("..."))[2].splitlines()[1:] if trace else []
-    return bool(following) and not any(
-        line.startswith(_CONTINUATIONS) or _END_OF_PROCESS.search(line) for line in following
-    )
 
 
 def stack_trace(log: str, error: str) -> str:

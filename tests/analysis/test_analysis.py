@@ -16,7 +16,7 @@ from rashomon.analysis.issue_text import issue_text
 from rashomon.analysis.page import analysis_page
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.sentences import opening_paragraphs
-from rashomon.analysis.stack_trace import continues_after_error, stack_trace
+from rashomon.analysis.stack_trace import stack_trace
 from rashomon.analysis.stored_setup import StoredSetup, read_setup, shown_yaml
 from rashomon.cli.output.analysis_files import write_analysis
 from rashomon.harness.campaign.load import load_campaign
@@ -229,12 +229,18 @@ def test_a_trace_that_follows_its_error_begins_with_the_outer_exception():
     assert stack_trace(f"INFO starting\n{trace}", "Caused by: EOFException") == trace
 
 
-@pytest.mark.parametrize(
-    ("following", "continues"),
-    [("\nlistening on port 1", True), ("", False), ("\n\tat A.run(A.java:1)", False), ("\nExiting with code 1", False)],
-)
-def test_an_error_is_in_doubt_if_ordinary_output_follows_it(following, continues):
-    assert continues_after_error(f"ImportError: no metrics{following}", "ImportError: no metrics") == continues
+@pytest.mark.parametrize("following", ["\nlistening on port 1", "", "\n\tat A.run(A.java:1)", "\nExiting with code 1"])
+def test_the_output_after_an_error_is_shown_with_it(following):
+    log = f"ImportError: no metrics{following}"
+    assert stack_trace(log, "ImportError: no metrics") == log
+
+
+def test_the_opening_counts_the_cells_without_a_finding(staged):
+    staged.add_valid_run()
+    sentence = (
+        r"Of the \d+ combinations of a guarantee and a kind of fault, 1 showed no violation and \d+ went untested"
+    )
+    assert re.search(sentence, text_of(analysis_page(staged.analyze())))
 
 
 def test_a_fault_is_in_doubt_until_a_run_without_it_has_lacked_the_finding(staged):

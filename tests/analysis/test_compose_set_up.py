@@ -12,7 +12,6 @@ from rashomon.harness.explore.real.subject import make_subjects
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.runs.product_version import product_versions
-from rashomon.harness.systems.by_name import make_system
 from tests.support.search_runs import capable_machine  # noqa: F401
 
 COMPOSE = """x-postgres: &postgres
@@ -44,7 +43,7 @@ def describe(project, compose=COMPOSE):
     (setup,), secrets = describe_systems(Search(subjects, new_state(subjects, 1)))
     (project / "run").mkdir()
     save_system(subjects[0].cases[0], project / "run/system")
-    result = RunResult(project / "run", versions=product_versions(make_system(str(project / "pg.yaml"))))
+    result = RunResult(project / "run", versions=product_versions(subjects[0].cases[0]))
     setup.stored = read_setup(result, setup.file_name, secrets)
     return setup, secrets
 

@@ -105,6 +105,10 @@ def test_a_program_is_found_from_the_directory_of_its_replica() -> None:
     assert system.description.run == 'exec python3 "$HERE/server.py" $ME'
 
 
+def test_init_says_that_it_has_written_no_version() -> None:
+    assert "store.yaml has no `version`" in init("--run", "python3 ./server.py $ME").output
+
+
 def test_a_command_may_have_variables_and_absolute_paths() -> None:
     assert init("--run", "PORT=80 /bin/sh server.py").exit_code == 0
     _, system = written("store")

@@ -13,7 +13,6 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.run_result import GuaranteeTest, RunGuarantees, RunResult
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.runs.product_version import product_versions
-from rashomon.harness.systems.by_name import make_system
 from tests.support.sample_run import SECOND, Fault, SampleRun
 from tests.support.search_runs import KILL_ONE, choice_of, damage, violation
 
@@ -101,7 +100,7 @@ class StagedSearch:
         subject = self.search.subjects[0]
         save_system(subject.cases[0], run / "system")
         results = json.loads((run / "results.json").read_text())
-        results["versions"] = product_versions(make_system(str(subject.description_file)))
+        results["versions"] = product_versions(subject.cases[0])
         (run / "results.json").write_text(json.dumps(results))
         return run
 

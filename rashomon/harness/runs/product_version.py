@@ -20,10 +20,12 @@ from tempfile import TemporaryDirectory, TemporaryFile
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import is_code
+from rashomon.harness.sources import source_of
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.compose.format import Project
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.harness.systems.system import System
+from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.text import join_names, shorten
 
 PRODUCT = "product"
@@ -46,10 +48,12 @@ _LAUNCHER = re.compile(
 """Matches the programs that start another program, and whose version is not that of the product."""
 
 
-def product_versions(system: System) -> dict[str, str]:
+def product_versions(spec: RunSpec) -> dict[str, str]:
     """Run the `version` command, and return its line and the programs. An entry that is unknown is left out."""
-    if not isinstance(system, ExternalSystem):
+    if (path := source_of(spec.system.name).copied_file) is None:
         return {}
+    system_class = load_external_system(str(path))
+    system = system_class(system_class.Options.model_validate(spec.system.options))
     description, here = system.description, system.path.parent
     variables = {**system.option_variables, "HERE": str(here), "PYTHON": description.python_in(here) or sys.executable}
     line = _version_line(description.version, here, variables) if description.version else ""
@@ -58,13 +62,6 @@ def product_versions(system: System) -> dict[str, str]:
     if len(programs) > (1 if line else 0):
         versions[PROGRAMS] = join_names(list(map(_identify, programs)))
     return versions
-
-
-def server_versions(system: System, replicas: Sequence[str]) -> dict[str, str]:
-    """Return what a running server says about its own version, if its protocol has such a request."""
-    if not isinstance(system, ExternalSystem):
-        return {}
-    return system.client_kind.server_versions(filter(system.serves_clients, replicas), system.client)
 
 
 def propose_version_command(script: str, earlier_lines: Sequence[str] = ()) -> str:

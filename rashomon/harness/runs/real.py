@@ -59,7 +59,7 @@ from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.formation import Formation
 from rashomon.harness.runs.kept_data import keeps_data, save_data
 from rashomon.harness.runs.meaning_probe import find_misunderstanding
-from rashomon.harness.runs.product_version import product_versions, server_versions
+from rashomon.harness.runs.product_version import product_versions
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.sent_messages import write_sent_messages
 from rashomon.harness.runs.violation_watch import ViolationDisplay, ViolationWatch
@@ -118,7 +118,7 @@ class RealRun:
         show_phase(self.progress, "setting up")
         spec, protocol = self.spec, self.spec.system
         system = make_system(protocol.name, protocol.options, spec.machine, protocol.bugs)
-        self._record.product_versions = product_versions(system)
+        self._record.product_versions = product_versions(spec)
         system.parts = spec.part_by_replica if spec.parts else {}
         checks_invariants = spec.cluster_kind.runs_on_this_machine and "invariants" in checker_names(spec)
         if checks_invariants or (spec.cluster_kind.runs_on_this_machine and spec.scenario is not None):
@@ -175,7 +175,7 @@ class RealRun:
     def _run_phases(self, cluster: RealCluster, system: System, workload: Workload, history: HistoryWriter) -> None:
         spec = self.spec
         cluster.begin_run(secrets.token_hex(8), spec.seed)
-        self._record.product_versions |= server_versions(system, cluster.replicas)
+        self._ask_for_versions(cluster, system)
         runtime = ThreadRuntime(self.interrupt, partial(cluster.connect, spec.clients.timeout_seconds))
         formation = Formation(spec, cluster, runtime, self._record.elapsed()) if system.client_interface else None
         formed = formation.wait() if formation else None
@@ -274,6 +274,11 @@ class RealRun:
             first_operation = None if first is None else round(setup + first / 1e9, 3)
             self._record.seconds.update(formation=formed, setup=round(setup - (formed or 0), 3))
             self._record.seconds.update(phases.seconds, first_operation=first_operation)
+
+    def _ask_for_versions(self, cluster: RealCluster, system: System) -> None:
+        if interface := system.client_interface:
+            servers = filter(system.serves_clients, cluster.replicas)
+            self._record.product_versions |= interface.server_versions(servers, cluster.client)
 
     @contextmanager
     def _recording_traffic(self, cluster: RealCluster, workload: Workload, history: HistoryWriter) -> Iterator[None]:

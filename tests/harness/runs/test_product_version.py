@@ -5,12 +5,17 @@ import os
 
 import pytest
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.product_version import product_versions, propose_version_command
-from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
 
 CHECKSUM = f"store.py with SHA-256 {hashlib.sha256(b'pass').hexdigest()[:12]}"
+
+
+def versions_of(project):
+    (project / "campaign.yaml").write_text("systems: a.yaml\nfaults: none")
+    return product_versions(load_campaign(project / "campaign.yaml")[0])
 
 
 @pytest.mark.parametrize(
@@ -23,18 +28,18 @@ CHECKSUM = f"store.py with SHA-256 {hashlib.sha256(b'pass').hexdigest()[:12]}"
 )
 def test_the_version_comes_from_the_command_or_the_program(tmp_path, line, version):
     (tmp_path / "store.py").write_text("pass")
-    client = 'http: {port: 1, operations: {read: {request: "GET /{key}", result: ""}}}'
+    client = 'http: {port: 1, operations: {read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}", body: "{value}"}}}'
     (tmp_path / "a.yaml").write_text(f"run: exec $PYTHON $HERE/store.py\noptions: {{release: 1.2.3}}\n{client}\n{line}")
-    assert product_versions(make_system(str(tmp_path / "a.yaml"))) == version
+    assert versions_of(tmp_path) == version
 
 
 def test_a_second_program_is_named_although_there_is_a_version_command(tmp_path):
     for name in ("store.py", "router.py"):
         (tmp_path / name).write_text("pass")
     lines = "[{run: python3 store.py, ports: [1]}, {run: runuser -u db -- python3 router.py, ports: [2]}]"
-    client = 'http: {port: [1, 2], operations: {read: {request: "GET /{key}", result: ""}}}'
+    client = 'http: {port: [1, 2], operations: {read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}", body: "{value}"}}}'
     (tmp_path / "a.yaml").write_text(f"start: {lines}\n{client}\nversion: echo Store 1.0")
-    programs = product_versions(make_system(str(tmp_path / "a.yaml")))["programs"]
+    programs = versions_of(tmp_path)["programs"]
     assert programs == f"{CHECKSUM} and {CHECKSUM.replace('store', 'router')}"
 
 

@@ -25,7 +25,6 @@ _SUMMED: Final = ("operations", "ok", "crashed", "failed")
 
 class AnomalySummary(TypedDict):
     anomaly: str
-    rules_out: list[str]
     operations: list[int]
     """Identifies the proof among the findings and the allowed anomalies."""
 
@@ -124,8 +123,7 @@ def _check_part(part: _SqlPart, check: Check) -> tuple[CheckResult, PartSummary]
         transactions=len(counted),
         broken=broken,
         anomalies=[
-            AnomalySummary(anomaly=finding.anomaly, rules_out=list(finding.rules_out), operations=indexes_of(finding))
-            for finding in (*findings, *allowed)
+            AnomalySummary(anomaly=finding.anomaly, operations=indexes_of(finding)) for finding in (*findings, *allowed)
         ],
     )
     return replace(result, findings=findings, allowed=allowed), summary
