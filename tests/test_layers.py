@@ -22,7 +22,6 @@ UPWARD_NAMES = {
     "rashomon.harness.extensions": OPTIONAL_PARTS,
     "rashomon.harness.workloads": ("rashomon.flows.workload", "rashomon.simulation.workloads."),
     "rashomon.harness.checkers": ("rashomon.flows.checkers.checker",),
-    "rashomon.harness.cli.main": ("rashomon.cli.main",),  # the earlier entry point
 }
 """The only modules that may name classes of a higher layer, each with the beginnings of those names."""
 

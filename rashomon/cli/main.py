@@ -27,7 +27,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED, EXIT_RUN_FAILED, NOTICES, RashomonError
 from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.values import visible
-from rashomon.node.registry import renamed, unknown_name
+from rashomon.node.registry import unknown_name
 from rashomon.secrets.redact import redact_input
 
 COMMANDS: Mapping[str, tuple[str, str]] = {
@@ -127,8 +127,7 @@ class _Group(click.Group):
         self, context: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
-            unknown = f"{unknown_name('command', args[0], COMMANDS)}; `rashomon --help` lists them"
-            _fail(str(renamed(args[0], COMMANDS) or unknown), EXIT_BAD_INPUT)
+            _fail(f"{unknown_name('command', args[0], COMMANDS)}; `rashomon --help` lists them", EXIT_BAD_INPUT)
         name, command, others = super().resolve_command(context, args)
         if name and command and (callback := command.callback):
             command = copy.copy(command)
@@ -166,10 +165,6 @@ def _fail(sentence: str, code: int) -> NoReturn:
 
 def _fail_usage(error: click.UsageError) -> NoReturn:
     """Report a usage error and exit with 3. By default click exits with 2, which Rashomon uses for the verdict `unknown`."""
-    if isinstance(error, click.NoSuchOption) and error.ctx:
-        options = [option for parameter in error.ctx.command.params for option in parameter.opts]
-        if old_option := renamed(error.option_name, options):
-            _fail(str(old_option), EXIT_BAD_INPUT)
     command = error.ctx.command_path if error.ctx else "rashomon"
     problem = " ".join(error.format_message().split()).rstrip(".")
     _fail(f"{problem[0].lower()}{problem[1:]}: see `{command} --help`", EXIT_BAD_INPUT)

@@ -14,7 +14,7 @@ from pydantic_core import InitErrorDetails, PydanticCustomError
 
 from rashomon.harness.database_url import mentions_database_url, password_spans
 from rashomon.harness.errors import BadInput
-from rashomon.node.registry import UnknownName, renamed, unknown_name
+from rashomon.node.registry import unknown_name
 from rashomon.secrets.redact import redact_input
 
 _MAX_REPEATED_VALUES = 10_000
@@ -39,16 +39,11 @@ KeyPath = tuple[str | int, ...]
 """Keys and indexes that lead to a value, such as `("cases", 0, "faults")`."""
 
 
-Problem = str | UnknownName
-"""An error message about a value. An `UnknownName` stays an object, so that a caller can detect and fix a `RenamedWord`."""
-
-
 class DocumentError(BadInput):
     """An error in a YAML file, printed as `campaigns/x.yaml:7: problem`. `line` is None if the line is unknown."""
 
-    def __init__(self, path: Path, line: int | None, problem: Problem) -> None:
-        if (hidden := redact_input(str(problem))) != str(problem):
-            problem = hidden
+    def __init__(self, path: Path, line: int | None, problem: str) -> None:
+        problem = redact_input(problem)
         super().__init__(path, line, problem)
         self.path, self.line, self.problem = path, line, problem
 
@@ -201,9 +196,9 @@ class Document:
             value = value[step]
         return value
 
-    def error(self, problem: Problem, place: Iterable[str | int] = ()) -> DocumentError:
+    def error(self, problem: str | Exception, place: Iterable[str | int] = ()) -> DocumentError:
         """Return an error to raise for the value at `place`."""
-        return DocumentError(self.path, self.line(place), problem)
+        return DocumentError(self.path, self.line(place), str(problem))
 
 
 def read_document(
@@ -233,12 +228,11 @@ def read_document(
 
 def validation_error(sentence: object, *key_path: str | int) -> ValidationError:
     """Return an error for a pydantic validator to raise. `key_path` locates the problem inside the validated value."""
-    problem = sentence if isinstance(sentence, UnknownName) else str(sentence)
-    error = PydanticCustomError("problem", "{sentence}", {"sentence": problem})
+    error = PydanticCustomError("problem", "{sentence}", {"sentence": str(sentence)})
     return ValidationError.from_exception_data("problem", [InitErrorDetails(type=error, loc=key_path, input=None)])
 
 
-def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, KeyPath]:
+def explain(error: ValidationError, model: type[BaseModel]) -> tuple[str, KeyPath]:
     """Turn a pydantic error for `model` into a one-sentence message and the key path of the offending value."""
     # Report an unknown key first, because a misspelled key also causes an error about a missing key.
     first = min(error.errors(), key=lambda detail: detail["type"] != "extra_forbidden")
@@ -247,11 +241,9 @@ def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, Ke
     if first["type"] == "problem":
         return first.get("ctx", {}).get("sentence", message), key_path
     if first["type"] == "extra_forbidden":
-        return unknown_name("key", str(name), _keys_at(model, key_path[:-1])), key_path
+        return str(unknown_name("key", str(name), _keys_at(model, key_path[:-1]))), key_path
     if first["type"] == "missing":
         return f"{name!r} is missing", key_path
-    if isinstance(given, str) and (old_word := renamed(given, re.findall(r"[\w-]+", message))):
-        return old_word, key_path  # pydantic's message lists the values that are allowed
     if first["type"] == "value_error" and not key_path:
         # The error concerns several keys together. Printing the whole input would only hide the cause.
         return message.removeprefix("Value error, "), key_path

@@ -21,66 +21,9 @@ class UnknownName(ValueError):
     """A name is not registered, or its class cannot be imported."""
 
 
-class RenamedWord(UnknownName):
-    """A campaign key, command or option was given by its former name. The message gives the new name."""
-
-    def __init__(self, old: str, new: str) -> None:
-        super().__init__(old, new)
-        self.old, self.new = old, new
-
-    def __str__(self) -> str:
-        return f"`{self.old}` is now `{self.new}`"
-
-
-RENAMED: Mapping[str, str] = {
-    "protocol": "system",
-    "protocols": "systems",
-    "cell": "case",
-    "cells": "cases",
-    "flaw": "bug",
-    "flaws": "bugs",
-    "script": "scenario",
-    "hunt": "selftest",
-    "witness": "linearization",
-    "processes": "concurrency",
-    "weather": "network",
-    "tempo": "timeouts",
-    "moment": "trigger",
-    "moments": "triggers",
-    "siege": "isolate-leader",
-    "cues": "order",
-    "once": "write-once",
-    "crossing": "causal",
-    "totals": "queue",
-    "elements": "set",
-    "bounds": "counter",
-    "holders": "lock",
-    "marks": "mailbox",
-    "register": "write-once",  # the machine; the workload and the model `register` keep their name
-    "acknowledge": "replication",
-    "suspect_seconds": "failure_timeout_seconds",
-    "ship_seconds": "replication_interval_seconds",
-    "explore-flaws": "explore-bugs",
-    "--protocol": "--system",
-    "--flaw": "--bug",
-    "--witness": "--linearization",
-    "--out": "--results",
-    "--time-limit": "--duration",  # of `rashomon run`; a time limit is how long a search or a check may take
-}
-"""Maps former names of campaign keys, commands and options to their new names. To be removed after the next release."""
-
-
-def renamed(name: str, known: Iterable[str]) -> RenamedWord | None:
-    """Return a `RenamedWord` error if `name` is the former name of an entry in `known`, and None otherwise."""
-    new = RENAMED.get(name)
-    return RenamedWord(name, new) if new is not None and new in known else None
-
-
 def unknown_name(kind: str, name: str, known: Iterable[str]) -> UnknownName:
     """Return the error for a name that is not in `known`, such as `unknown protocol 'paxso': did you mean 'paxos'?`"""
     names = sorted(known)
-    if error := renamed(str(name), names):
-        return error
     similar = [known for known in names if name and known.startswith(f"{name}_")]
     similar = similar or difflib.get_close_matches(str(name), names, n=1, cutoff=0.5)
     hint = f"did you mean {similar[0]!r}?" if similar else f"known are {', '.join(names)}"

@@ -94,16 +94,17 @@ def test_a_wrong_command_line_is_one_sentence_and_exit_code_3(arguments: list[st
     ("arguments", "sentence"),
     [
         (["list", "fault"], "unknown topic 'fault': did you mean 'faults'?"),
-        (["list", "protocols"], "`protocols` is now `systems`"),
-        (["list", "flaws"], "`flaws` is now `bugs`"),
-        (["hunt"], "`hunt` is now `selftest`\n"),
-        (["selftest", "--flaw", "sync-skipped"], "`--flaw` is now `--bug`"),
-        (["check", "history.jsonl", "--witness"], "`--witness` is now `--linearization`"),
-        (["selftest", "--protocol", "raft"], "`--protocol` is now `--system`"),
-        (["run", "quickstart", "--time-limit", "5"], "`--time-limit` is now `--duration`"),
+        (["list", "protocols"], "unknown topic 'protocols'"),
+        (["list", "flaws"], "unknown topic 'flaws'"),
+        (["hunt"], "unknown command 'hunt'"),
+        (["selftest", "--flaw", "sync-skipped"], "no such option"),
+        (["check", "history.jsonl", "--witness"], "no such option"),
+        (["selftest", "--protocol", "raft"], "no such option"),
+        (["run", "quickstart", "--time-limit", "5"], "no such option"),
+        (["explore", "explore-flaws"], "unknown campaign 'explore-flaws': did you mean 'explore-bugs'?"),
     ],
 )
-def test_an_obsolete_word_is_rejected_and_its_replacement_is_named(arguments: list[str], sentence: str) -> None:
+def test_a_misspelled_or_former_name_is_rejected_as_unknown(arguments: list[str], sentence: str) -> None:
     result = rashomon(*arguments)
     assert result.exit_code == 3
     assert result.output.startswith(f"rashomon: {sentence}")
@@ -122,8 +123,6 @@ def test_a_built_in_campaign_is_found_by_its_name(tmp_path: Path, monkeypatch: p
     misspelt = rashomon("run", "quikstart", "--dry-run")
     assert (misspelt.exit_code, len(misspelt.output.splitlines())) == (3, 1)
     assert snapshot("unknown campaign 'quikstart': did you mean 'quickstart'?") in wording(misspelt.output)
-    for old in ("explore-flaws", "campaigns/explore-flaws.yaml"):
-        assert rashomon("explore", old).output == snapshot("rashomon: `explore-flaws` is now `explore-bugs`\n")
 
 
 @pytest.mark.slow

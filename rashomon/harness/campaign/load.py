@@ -79,7 +79,7 @@ from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external_loader import reject_ignored_keys
 from rashomon.harness.systems.http.document import DescriptionDocument
 from rashomon.harness.yaml_document import Document, DocumentError, KeyPath, explain, read_document
-from rashomon.node.registry import RenamedWord, unknown_name
+from rashomon.node.registry import unknown_name
 from rashomon.secrets.set_up import STORED_SECRET, key_with_secret
 
 _log = logging.getLogger(__name__)
@@ -169,8 +169,7 @@ def describe_campaign(path: Path) -> str:
 def load_campaign(path: Path, overrides: Overrides | None = None) -> list[RunSpec]:
     """Return the cases of a campaign file, in the order in which the file lists them.
 
-    A key or name that has since been renamed is accepted, with a warning that gives the new name. Raises `BadInput`
-    with the file name and line number if the file contains an error.
+    Raises `BadInput` with the file name and line number if the file contains an error.
     """
     try:
         document = read_document(path, max_items=MAX_CASES)
@@ -179,7 +178,7 @@ def load_campaign(path: Path, overrides: Overrides | None = None) -> list[RunSpe
         document = _read_campaign_or_system_document(path)
         if not isinstance(document.data, dict) or not _is_description(document.data):
             raise
-    return _load(document, overrides)[1]
+    return _load(document, overrides)
 
 
 def load_description(path: Path, overrides: Overrides) -> list[RunSpec]:
@@ -205,14 +204,14 @@ def parse_campaign(
     """Return the cases of a campaign given as a mapping, as if it had been read from `path`. Raises `BadInput` if it is
     invalid. If the campaign `is_generated`, it may have settings without effect, because no user can change them.
     """
-    return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), overrides, is_generated)[1]
+    return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), overrides, is_generated)
 
 
 def parse_generated_json(text: str) -> list[RunSpec]:
     """Like `parse_campaign`, but much faster, because errors have no line numbers. A search loads hundreds of campaigns."""
     document = Document(Path("entry"), "")
     document.data = json.loads(text)
-    return _load(document, None, is_generated=True)[1]
+    return _load(document, None, is_generated=True)
 
 
 def names_external_system(path: Path) -> bool:
@@ -274,7 +273,8 @@ def campaign_entries(path: Path, is_simulated: bool = False) -> list[dict[str, A
             _warn_once(warning)
         return [{"name": _to_campaign_name(path.stem), "systems": str(path.resolve())}]
     left_to_search = ("clients", "checks.options", *(("simulation",) if is_simulated else ()))
-    document, cases = _load(read_document(path, max_items=MAX_CASES), None, left_to_search=left_to_search)
+    document = read_document(path, max_items=MAX_CASES)
+    cases = _load(document, None, left_to_search=left_to_search)
     top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
     entries = [locate_systems({**top, **entry}, path.parent) for entry in document.data.get("cases") or [{}]]
     return [
@@ -286,28 +286,19 @@ def campaign_entries(path: Path, is_simulated: bool = False) -> list[dict[str, A
 
 def _load(
     document: Document, overrides: Overrides | None, is_generated: bool = False, left_to_search: Collection[str] = ()
-) -> tuple[Document, list[RunSpec]]:
-    """Load a campaign, replacing renamed keys and names by their current spelling. Return the updated document and its
-    cases. The effect of the sections `left_to_search` depends on the choices of a search, so it is not checked.
+) -> list[RunSpec]:
+    """Return the cases of a campaign. The effect of the sections `left_to_search` depends on the choices of a search, so it
+    is not checked.
     """
     path = document.path
-    while True:
-        try:
-            cases, effects = _cases_of(document, overrides or Overrides())
-            break
-        except DocumentError as error:
-            text = _replace_renamed_word(document.text, error)
-            if text is None:
-                raise
-            _log.warning("%s", error)
-            document = Document(path, text, max_items=MAX_CASES)
+    cases, effects = _cases_of(document, overrides or Overrides())
     is_builtin = path.resolve().parent == BUILTIN_CAMPAIGNS.resolve()  # it is written for all kinds of cluster
     is_finding = path.match("finding-*.yaml") and path.with_name(SEARCH_STATE).exists()
     if not (is_generated or is_builtin or is_finding):
         _reject_secrets(document)
         _check_effects(document, effects, left_to_search)
         _check_systems(path, cases)
-    return document, cases
+    return cases
 
 
 def _reject_secrets(document: Document) -> None:
@@ -350,21 +341,6 @@ def _check_systems(path: Path, cases: Sequence[RunSpec]) -> None:
             path,
             name,
         )
-
-
-def _replace_renamed_word(text: str, error: DocumentError) -> str | None:
-    """If the error is about a renamed key or name, return the campaign's text with the current spelling substituted.
-
-    Return None for any other error, and if the replacement would be ambiguous: the old name occurs twice on its line,
-    or the allowed values were renamed as well.
-    """
-    word = error.problem
-    if not isinstance(word, RenamedWord) or error.line is None or word.old == "acknowledge":
-        return None
-    lines = text.split("\n")
-    line = error.line - 1
-    lines[line], count = re.subn(rf"(?<![\w-]){re.escape(word.old)}(?![\w-])", word.new, lines[line])
-    return "\n".join(lines) if count == 1 else None
 
 
 def _cases_of(document: Document, overrides: Overrides) -> tuple[list[RunSpec], SettingEffects]:

@@ -12,7 +12,7 @@ from rashomon.harness.sources import source_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.yaml_document import read_document
 from rashomon.node.protocols import PROTOCOLS
-from rashomon.node.registry import renamed, unknown_name
+from rashomon.node.registry import unknown_name
 
 BUILTIN_CAMPAIGNS = PACKAGE_DIRECTORY / "campaigns"
 DESCRIPTION_KEYS = ("run", "start", "http", "command", "client", "compose", "addresses")
@@ -45,8 +45,6 @@ def find_campaign(path: Path) -> Path:
     is_system = str(path) in PROTOCOLS or str(path) in builtin_system_names()
     if is_campaign_file(path) if is_system or str(path) in campaigns else path.exists():
         return path
-    if old_name := renamed(path.stem, campaigns):
-        raise BadInput(str(old_name))
     if path.suffix or len(path.parts) != 1:
         return path
     if path.name not in campaigns:

@@ -33,7 +33,7 @@ from rashomon.harness.spec.run import Named
 from rashomon.harness.text import capitalize
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
-from rashomon.node.registry import RENAMED, Registry
+from rashomon.node.registry import Registry
 
 
 def lead_lines(result: RunResult, findings: Sequence[FindingView], why: str) -> list[str]:
@@ -177,9 +177,8 @@ def _split_options(part: Named, registry: Registry, case: str, remarks: Sequence
     changed: dict[str, Any] = {}
     unchanged: dict[str, Any] = {}
     for option, value in part.options.items():
-        current_name = option if option in declared else RENAMED.get(option, option)
-        if current_name in declared:
-            is_changed = value != declared[current_name]
+        if option in declared:
+            is_changed = value != declared[option]
         else:
             is_changed = option in part.stated or f"({option}=" in case or f" {option}=" in case
         (changed if is_changed else unchanged)[option] = value

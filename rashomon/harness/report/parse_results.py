@@ -8,7 +8,6 @@ characters in strings are left for the display code to escape.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import MISSING, fields, is_dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -19,7 +18,7 @@ from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
 from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.diagnosis.facts import with_facts
-from rashomon.harness.history.earlier_formats import translate_counts
+from rashomon.harness.earlier_formats import translate_results
 from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_number, value_text
 from rashomon.harness.run_result import CASE_FIELDS, RunResult
 from rashomon.harness.spec.run import Named
@@ -49,15 +48,12 @@ def parse_results(directory: Path, stored: Mapping[str, Any], spec: Mapping[str,
     """Parse stored results. `spec` is the content of `run.yaml`, and supplies any settings of the case that the results
     lack.
     """
-    values = {name: spec[name] for name in CASE_FIELDS if spec and name in spec} | dict(stored)
+    values = {name: spec[name] for name in CASE_FIELDS if spec and name in spec} | translate_results(dict(stored))
     values |= {name: _parse_named(Named, values.get(name)).name for name in ("machine", "nemesis")}
     if isinstance(values.get("replicas"), list):
         values["replicas"] = len(values["replicas"])
     if not isinstance(stored.get("as_expected"), bool):
         values["as_expected"] = stored.get("verdict") == values.get("expect", "valid")
-    if stored.get("format", 1) == 1:
-        with suppress(AttributeError, LookupError, TypeError, RecursionError):  # damaged counts stay empty
-            values["guarantees"] = translate_counts(values.get("guarantees"))
     return _complete(RunResult(directory, **_parse_fields(RunResult, values)), bool(stored))
 
 

@@ -36,10 +36,6 @@ DAMAGED_DATA = (AttributeError, KeyError, RecursionError, TypeError, ValueError)
 _LOG_TAIL_BYTES = 128 * 1024
 
 
-_RENAMED_KEYS = {"cell": "case", "protocol": "system", "flaws": "bugs", "proved": "verified", "unproved": "unverified"}
-"""Maps old keys of `results.json` to their current names, so that old runs can be listed. Remove after the next release."""
-
-
 @dataclass(frozen=True)
 class CheckedFile:
     """The history file that `rashomon check` read."""
@@ -158,17 +154,13 @@ def _load_results(path: Path, problems: list[str]) -> dict[str, Any]:
     if text is None:
         return {}
     try:
-        results = json.loads(text, object_hook=_rename_keys)
+        results = json.loads(text)
     except (ValueError, RecursionError):
         results = None
     if isinstance(results, dict) and results:
         return results
     problems.append("results.json is damaged: use `rashomon check` to check the history again.")
     return {}
-
-
-def _rename_keys(values: dict[str, Any]) -> dict[str, Any]:
-    return {_RENAMED_KEYS.get(key, key): value for key, value in values.items()}
 
 
 def read_spec(path: Path, problems: list[str]) -> tuple[dict[str, Any], str]:

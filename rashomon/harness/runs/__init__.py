@@ -4,5 +4,4 @@
 - `run.py` creates a run's directory, and `real.py` executes the run on a real cluster.
 - `client_check.py` looks for bugs in a user's client, and `meaning_probe.py` tests whether it understands every
   replica.
-- `earlier_formats.py` translates the runs of earlier releases.
 """

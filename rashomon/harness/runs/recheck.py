@@ -15,10 +15,10 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.conditions import Circumstances, Conditions, decide
 from rashomon.harness.checkers.run.stored_outcome import reject_shortened_history, stored_circumstances
+from rashomon.harness.earlier_formats import translate_event
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.validate import validate
-from rashomon.harness.runs.earlier_formats import translate_event
 from rashomon.harness.runs.replay import read_spec_of_any_format, verify_custom_code
 from rashomon.harness.spec.run import FORMAT, RunSpec
 from rashomon.harness.workloads import WORKLOADS

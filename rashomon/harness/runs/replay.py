@@ -24,6 +24,7 @@ from rashomon.faults.targets import has_replaced_target, names_role, targets_in
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.earlier_formats import ADDED_KEYS, translate_spec
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links
@@ -41,7 +42,6 @@ from rashomon.harness.history.events import (
 from rashomon.harness.history.faults import fault_step_times
 from rashomon.harness.history.values import plain_text
 from rashomon.harness.report.run_directory import read_results
-from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
 from rashomon.harness.runs.known_commands import (
     is_known_description,
     is_unknown_command,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pickle
-import re
 import textwrap
 import time
 from contextlib import nullcontext
@@ -19,7 +18,6 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.node.registry import RenamedWord
 from tests.support import ROOT
 from tests.support.snapshots import message_contains, message_matches, wording
 
@@ -206,57 +204,37 @@ def test_the_command_line_overrides_the_file(tmp_path: Path) -> None:
     assert (spec.cluster, spec.seed, spec.duration_seconds, spec.replicas) == ("docker", 9, 3, 3)
 
 
-OLD_WORDS = [
-    ("replicas: 3\nprotocols: raft", 2, "`protocols` is now `systems`"),
-    ("systems: raft\ncells:\n  - {faults: kill}", 2, "`cells` is now `cases`"),
-    ("systems: raft\nscript: {operations: []}", 2, "`script` is now `scenario`"),
-    ("systems:\n  - raft: {flaws: [sync-skipped]}", 2, "`flaws` is now `bugs`"),
-    ("systems:\n  - primary-backup:\n      acknowledge: none", 3, "`acknowledge` is now `replication`"),
+FORMER_NAMES = [
+    ("replicas: 3\nprotocols: raft", 2, "protocols"),
+    ("systems: raft\ncells:\n  - {faults: kill}", 2, "cells"),
+    ("systems: raft\nscript: {operations: []}", 2, "script"),
+    ("systems:\n  - raft: {flaws: [sync-skipped]}", 2, "flaws"),
+    ("systems:\n  - primary-backup:\n      acknowledge: none", 3, "acknowledge"),
     (
         "systems:\n  - raft\n  - primary-backup: {suspect_seconds: 1}",
         3,
-        "`suspect_seconds` is now `failure_timeout_seconds`",
+        "suspect_seconds",
     ),
-    ("systems: paxos\nworkloads: [once]", 2, "`once` is now `write-once`"),
-    ("systems: paxos\nmachine: register\nworkloads: write-once", 2, "`register` is now `write-once`"),
-    ("systems: causal\nworkloads: crossing", 2, "`crossing` is now `causal`"),
-    ("systems: raft\nclients: {processes: 3}", 2, "`processes` is now `concurrency`"),
-    ("systems: raft\nchecks: {checkers: [totals]}", 2, "`totals` is now `queue`"),
-    ("systems: raft\nexplore: {weather: false}", 2, "`weather` is now `network`"),
-    ("systems: raft\nexplore: {triggers: {partition: [siege]}}", 2, "`siege` is now `isolate-leader`"),
+    ("systems: paxos\nworkloads: [once]", 2, "once"),
+    ("systems: paxos\nmachine: register\nworkloads: write-once", 2, "register"),
+    ("systems: causal\nworkloads: crossing", 2, "crossing"),
+    ("systems: raft\nclients: {processes: 3}", 2, "processes"),
+    ("systems: raft\nchecks: {checkers: [totals]}", 2, "totals"),
+    ("systems: raft\nexplore: {weather: false}", 2, "weather"),
+    ("systems: raft\nexplore: {triggers: {partition: [siege]}}", 2, "siege"),
 ]
 
 
-@pytest.mark.parametrize(("text", "line", "sentence"), OLD_WORDS, ids=[sentence for _, _, sentence in OLD_WORDS])
-def test_a_deprecated_name_is_accepted_and_its_replacement_is_named(
-    tmp_path: Path, caplog, text, line, sentence
-) -> None:  # type: ignore[no-untyped-def]
-    old, new = re.findall(r"`(.+?)`", sentence)
-    if old == "acknowledge":  # its values have changed, too
-        with pytest.raises(BadInput, match=sentence):
-            load(tmp_path, text)
-        return
-    assert load(tmp_path, text) == load(tmp_path, text.replace(old, new))
-    assert f".yaml:{line}: {sentence}" in caplog.text
-
-
-def test_a_deprecated_name_is_replaced_regardless_of_the_message(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(RenamedWord, "__str__", lambda self: "reworded")
-    old = load(tmp_path, "protocols:\n  - raft: {flaws: [sync-skipped]}\nclients: {processes: 3}")
-    assert old == load(tmp_path, "systems:\n  - raft: {bugs: [sync-skipped]}\nclients: {concurrency: 3}")
+@pytest.mark.parametrize(("text", "line", "name"), FORMER_NAMES, ids=[name for _, _, name in FORMER_NAMES])
+def test_a_former_name_is_rejected_at_its_line(tmp_path: Path, text: str, line: int, name: str) -> None:
+    with pytest.raises(BadInput, match=rf"\.yaml:{line}: .*'{name}'"):
+        load(tmp_path, text)
 
 
 def test_an_error_with_a_line_can_be_sent_to_another_process(tmp_path: Path) -> None:
     with pytest.raises(BadInput) as caught:
         load(tmp_path, "{name: once, systems: paxos, workloads: [once]}")
     assert str(pickle.loads(pickle.dumps(caught.value))) == str(caught.value)
-
-
-def test_an_ambiguous_deprecated_name_is_rejected(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, check=message_contains(snapshot("`once` is now `write-once`"))):
-        load(tmp_path, "{name: once, systems: paxos, workloads: [once]}")
 
 
 def test_replicas_have_parts(tmp_path: Path) -> None:

@@ -153,9 +153,15 @@ def system_row(system, case=""):
 
 
 def test_options_at_their_defaults_are_folded_even_if_the_campaign_states_them():
-    options = {"replication": "async", "reads": "primary", "suspect_seconds": 0.75}
+    options = {"replication": "async", "reads": "primary"}
     row = system_row({"name": "primary-backup", "options": options, "stated": ["reads"]})
-    assert (row.details, row.defaults) == ("replication=async", "reads=primary, suspect_seconds=0.75")
+    assert (row.details, row.defaults) == ("replication=async", "reads=primary")
+
+
+def test_the_options_of_a_run_of_format_1_are_shown_by_their_current_names():
+    system = {"name": "primary-backup", "options": {"acknowledge": "none", "suspect_seconds": 0.75}}
+    row = setup_rows(parse_results(Path("run"), {"cell": "", "protocol": system}), [])[0]
+    assert (row.details, row.defaults) == ("replication=async", "failure_timeout_seconds=0.75")
 
 
 def test_the_options_of_a_foreign_system_are_folded_without_importing_it(tmp_path, monkeypatch):

@@ -267,6 +267,12 @@ def test_results_with_old_keys_are_read(tmp_path: Path) -> None:
     assert (summary.case, str(summary.system), summary.faults.verified) == ("raft, kill", "raft(votes-twice)", 2)
 
 
+def test_a_value_keeps_a_key_that_results_once_had(tmp_path: Path) -> None:
+    stored = {"case": "mine", "system": {"name": "mine", "options": {"protocol": "udp", "cell": 1}}}
+    (tmp_path / "results.json").write_text(json.dumps(stored), "utf-8")
+    assert read_listed_run(tmp_path).result.system.options == {"protocol": "udp", "cell": 1}
+
+
 def test_a_run_that_failed_shows_its_error_and_its_log(tmp_path: Path) -> None:
     page = read_page(KINDS["failed"](tmp_path))
     assert snapshot("port 21001 is taken: stop what listens there, or free it") in wording(page.text)

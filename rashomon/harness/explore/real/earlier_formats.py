@@ -16,13 +16,13 @@ from typing import Any
 from pydantic_core import from_json, to_json
 
 from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.earlier_formats import translate_counts
 from rashomon.harness.explore.real.choice import split_named
 from rashomon.harness.explore.real.findings import planned_damage
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.state import RealFinding, SearchState, SuspectedStep, Version
 from rashomon.harness.explore.real.steps import step_runs
 from rashomon.harness.explore.real.subject import WITHOUT_MODEL, Entry, Subject
-from rashomon.harness.history.earlier_formats import translate_counts
 from rashomon.harness.runs.directories import referenced_files
 from rashomon.harness.sources import files_of_system, short_name
 

@@ -1,1 +1,0 @@
-"""The earlier location of `rashomon.cli`. Only its entry point remains."""

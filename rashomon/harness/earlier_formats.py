@@ -1,0 +1,149 @@
+"""Translates the files of run directories from their earlier formats.
+
+Format 2 of `run.yaml` renamed keys and values, also in `results.json` and the history. Keys that were added later need no
+translation, because their defaults match the behavior of format 1.
+
+Format 1 of `results.json` had a field for each count behind `held`, and a rule `leader hit`. It also names four other rules
+that are now zeros. Their names need no translation, because the counts have kept them.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from rashomon.harness.checkers.run.invariants import INVARIANTS_KEPT
+from rashomon.harness.history import counts
+from rashomon.harness.history.events import HARNESS, Event
+
+_KEYS = {
+    "cell": "case",
+    "protocol": "system",
+    "protocol.flaws": "bugs",
+    "protocol.options.acknowledge": "replication",
+    "protocol.options.suspect_seconds": "failure_timeout_seconds",
+    "protocol.options.ship_seconds": "replication_interval_seconds",
+    "nemesis.streams.*.moment": "trigger",
+    "nemesis.streams.*.moment.what": "event",
+    "nemesis.streams.*.moment.rest_seconds": "cooldown_seconds",
+    "clients.processes": "concurrency",
+    "explore.weather": "network",
+    "explore.tempo": "timeouts",
+    "explore.moments": "triggers",
+    "explore.options.acknowledge": "replication",
+    "explore.options.suspect_seconds": "failure_timeout_seconds",
+    "explore.options.ship_seconds": "replication_interval_seconds",
+    "script": "scenario",
+    "script.cues": "order",
+    "script.cues.*.what": "event",
+    "faults.proved": "verified",
+    "faults.unproved": "unverified",
+}
+"""Maps the path of a renamed key in `run.yaml` or `results.json` to its current name. `*` stands for any list item."""
+
+_REPLICATION = {"all": "sync", "none": "async"}
+_VALUES = {
+    "machine": {"register": "write-once"},
+    "workload.name": {"once": "write-once", "crossing": "causal"},
+    "protocol.options.acknowledge": _REPLICATION,
+    "explore.options.acknowledge.*": _REPLICATION,
+    "explore.moments.partition.*": {"siege": "isolate-leader"},
+    "nemesis.streams.*.moment.hits": {"doer": "replica"},
+    "checks.checkers.*": {
+        "bounds": "counter",
+        "elements": "set",
+        "holders": "lock",
+        "marks": "mailbox",
+        "script": "scenario",
+        "totals": "queue",
+    },
+    "script.cues.*.what": {"ask": "invoke", "answer": "complete"},
+}
+"""Maps the path of a key in an old `run.yaml` to its renamed values, as `{old value: current value}`."""
+
+ADDED_KEYS = frozenset({"stated", "allowed", "old_copies", "uneven_ms", "until_violation", "code"})
+"""The keys of `run.yaml` that were added after format 1, and that old runs may therefore lack."""
+
+_COUNT_BY_FIELD = {
+    "faults": counts.FAULTS,
+    "writes": counts.WRITES,
+    "lasting_writes": counts.LASTING_WRITES,
+    "lasting_deletes": counts.LASTING_DELETES,
+    "missed_writes": counts.MISSED_WRITES,
+    "written_bytes": counts.WRITTEN_BYTES,
+}
+_KINDS_THAT_NEEDED_LEADER = ("network", "pause", "crash", "restart")
+
+
+def translate_spec(data: Any, path: str = "") -> Any:
+    """Translate the parsed content of a `run.yaml` from format 1 to the current format."""
+    if isinstance(data, dict):
+        paths = {key: f"{path}.{key}" if path else key for key in data}
+        return {_KEYS.get(paths[key], key): translate_spec(value, paths[key]) for key, value in data.items()}
+    if isinstance(data, list):
+        return [translate_spec(item, f"{path}.*") for item in data]
+    return _VALUES.get(path, {}).get(data, data) if isinstance(data, str) else data
+
+
+def translate_event(event: Event) -> Event:
+    """Translate a history event from format 1 to the current format. Only the events about invariants have changed."""
+    if event.get("process") != HARNESS:
+        return event
+    if event.get("f") == "witness":
+        return {**event, "f": INVARIANTS_KEPT}
+    return {("invariant" if key == "law" else key): value for key, value in event.items()}
+
+
+def translate_results(stored: dict[str, Any]) -> dict[str, Any]:
+    """Translate the parsed content of a `results.json` to the current format. Damaged parts stay as they are."""
+    if stored.get("format", 1) == 1:
+        with suppress(AttributeError, LookupError, TypeError, RecursionError):
+            if "cell" in stored:  # the run has format 1 too
+                stored = translate_spec(stored)
+            return {**stored, "guarantees": translate_counts(stored.get("guarantees"))}
+    return stored
+
+
+def translate_counts(data: Any) -> Any:
+    """Translate every `RunGuarantees` and `Counts` in results or a saved search. Raises `TypeError` and the like if one is
+    damaged.
+    """
+    if isinstance(data, list):
+        return list(map(translate_counts, data))
+    if not isinstance(data, dict):
+        return data
+    data = {key: translate_counts(value) for key, value in data.items()}
+    if data.keys() >= {"leaders", "hits", "tests"}:
+        _add_leader_hits(data)
+    return {**data, "by_name": _counts_by_name(data)} if data.keys() >= _COUNT_BY_FIELD.keys() else data
+
+
+def _counts_by_name(met: dict[str, Any]) -> dict[str, int]:
+    events = [event for event in met["events"] if event != "transaction"]
+    by_name = {name: met[field] for field, name in _COUNT_BY_FIELD.items() if met[field]}
+    if met["faults"]:
+        by_name[counts.RECENT_WRITES] = int(met["idle_seconds"] <= 0.5)
+    if not {"restart", "upgrade"}.isdisjoint(met["fault_names"]):
+        by_name[counts.TOTAL_OUTAGES] = int(not met["spared_replica"])
+    if met["fault_names"] == ["disk-slow"]:
+        by_name[counts.DISK_ERRORS] = 0
+    if counts.ENQUEUE in events:
+        by_name[counts.DEQUEUE] = 0
+    if met["failed_exits"]:
+        by_name[counts.CLEAN_EXITS] = 0
+    return {**by_name, counts.EARLIER_RUNS: 1, **dict.fromkeys(events, 1)}
+
+
+def _add_leader_hits(guarantees: dict[str, Any]) -> None:
+    """Count the hits of the leader, which a rule used to demand. A `held` without counts has to yield instead."""
+    for test in list(guarantees["tests"]) if guarantees["leaders"] else ():
+        kind = test["faults"]
+        is_unrecorded = kind == "restart" and not guarantees.get("met")  # version 0.5 did not record what it has hit
+        if test["outcome"] != "held" or kind not in _KINDS_THAT_NEEDED_LEADER or is_unrecorded:
+            continue
+        was_hit = set(guarantees["hits"].get(kind, ())).issuperset(guarantees["leaders"])
+        if test.get("met"):
+            test["met"]["by_name"][counts.LEADER_HITS] = int(was_hit)
+        elif not was_hit:
+            guarantees["tests"].remove(test)
+            guarantees["missed"].append({**test, "reason": counts.LEADER_HITS})
