@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, kw_only=True)
-class Cause:
+class FindingCause:
     """Why a violation occurred, as far as its run shows that."""
 
     phrase: str
@@ -43,5 +43,5 @@ class Diagnosis:
     """The numbers of those faults."""
     were_all_down: bool = False
     """Whether one of those faults stopped all replicas."""
-    cause: Cause | None = None
+    cause: FindingCause | None = None
     """None unless the run has evidence of a cause."""

@@ -129,9 +129,9 @@ class MessageExplanation:
     addresses: dict[str, str] = field(default_factory=dict)
     """The name of the replica or service at each IP address."""
     cause_kind: str = field(default="", kw_only=True)
-    """The kind of `cause`, as in `Cause.kind`."""
+    """The kind of `cause`, as in `FindingCause.kind`."""
     cause_replicas: list[str] = field(default_factory=list, kw_only=True)
-    """The replicas that `cause` concerns, as in `Cause.replicas`."""
+    """The replicas that `cause` concerns, as in `FindingCause.replicas`."""
 
     @property
     def replaces_proof(self) -> bool:

@@ -1,7 +1,7 @@
 """The ordered list of rules for the cause of a finding. The first rule that finds a cause decides.
 
 A rule reads one of two kinds of evidence. `WritePath` is the path of the missed value through the recorded traffic, and its
-rules are in `explanation/path_rules.py`. `Proof` is the finding's operations on the timeline of roles and faults. The
+rules are in `explanation/path_rules.py`. `TimedProof` is the finding's operations on the timeline of roles and faults. The
 timeline shows less, so it is consulted only if the value could not be followed.
 
 A fault that was merely active is no cause. A rule must show that a replica could not have had the write, or that the
@@ -33,7 +33,7 @@ def is_lasting(finding: Finding) -> bool:
 
 
 @dataclass
-class Proof:
+class TimedProof:
     """The operations of a finding, on the timeline of its run."""
 
     finding: Finding
@@ -73,7 +73,7 @@ class Proof:
         return None if has_shown else replica
 
 
-def _took_over(proof: Proof) -> FoundCause | None:
+def _took_over(proof: TimedProof) -> FoundCause | None:
     # n1: write 1   (n2 takes over)   final read -> null
     if not is_lasting(proof.finding) or (successor := proof.successor()) is None:
         return None
@@ -81,7 +81,7 @@ def _took_over(proof: Proof) -> FoundCause | None:
     return FoundCause(f"{successor} took over without {change}", replicas=(proof.writer, successor))
 
 
-def _acknowledged_while_cut_off(proof: Proof) -> FoundCause | None:
+def _acknowledged_while_cut_off(proof: TimedProof) -> FoundCause | None:
     # (n1 is cut off)   n1: write 1   n2: read -> null   (the partition ends)
     # A read after the partition needs a takeover. Without one, n1 may simply have dropped the write.
     if proof.acknowledged_ns is None or proof.finding.checker in ALLOW_LAG:
@@ -96,7 +96,7 @@ def _acknowledged_while_cut_off(proof: Proof) -> FoundCause | None:
     return FoundCause(phrase, replicas=(proof.writer, proof.reader))
 
 
-def _reader_cut_off(proof: Proof) -> FoundCause | None:
+def _reader_cut_off(proof: TimedProof) -> FoundCause | None:
     # (n2 is cut off)   n1: write 1   n2: read -> null   (the partition ends)
     # That does not explain a loss, because n1 could still have the write.
     if not proof.write or is_lasting(proof.finding):
@@ -107,7 +107,7 @@ def _reader_cut_off(proof: Proof) -> FoundCause | None:
     return FoundCause(f"{proof.reader} {outage.phrase}", replicas=(proof.writer, proof.reader))
 
 
-def _rival_leaders(proof: Proof) -> FoundCause | None:
+def _rival_leaders(proof: TimedProof) -> FoundCause | None:
     # (n2 takes over, and n1 still leads)   n1: write 1   n2: read -> null
     # (n2 takes over, and n1 still leads)   n1: append 1   n2: append 2       the lists differ
     commits = [proof.write] if proof.write else list(filter(_is_writing_transaction, proof.finding.operations))
@@ -124,7 +124,7 @@ def _is_writing_transaction(operation: Mapping[str, Any]) -> bool:
     return operation.get("type") == "ok" and is_transaction(steps) and any(step[0] != "r" for step in steps)
 
 
-def _new_leader_answered(proof: Proof) -> FoundCause | None:
+def _new_leader_answered(proof: TimedProof) -> FoundCause | None:
     # n1: write 1   (n2 takes over)   n2: read -> null
     if proof.successor() != proof.reader:
         return None
@@ -137,20 +137,20 @@ RULES: list[tuple[type, Callable[[Any], FoundCause | None]]] = [
     (WritePath, path_rules.never_repaired),
     (WritePath, path_rules.too_few_copies),
     (WritePath, path_rules.elected_without_write),
-    (Proof, _took_over),
-    (Proof, _acknowledged_while_cut_off),
+    (TimedProof, _took_over),
+    (TimedProof, _acknowledged_while_cut_off),
     (WritePath, path_rules.lost_by_all_holders),
     (WritePath, path_rules.older_value_kept_in_backlog),
     (WritePath, path_rules.missing_after_receipt),
     (WritePath, path_rules.missing_after_restarts),
     (WritePath, path_rules.state_without_write_prevailed),
     (WritePath, path_rules.not_received),
-    (Proof, _reader_cut_off),
-    (Proof, _rival_leaders),
-    (Proof, _new_leader_answered),
+    (TimedProof, _reader_cut_off),
+    (TimedProof, _rival_leaders),
+    (TimedProof, _new_leader_answered),
 ]
 """Each rule with the evidence that it reads."""
 
 
-def find_cause(evidence: WritePath | Proof) -> FoundCause | None:
+def find_cause(evidence: WritePath | TimedProof) -> FoundCause | None:
     return next(filter(None, (rule(evidence) for needed, rule in RULES if isinstance(evidence, needed))), None)

@@ -9,13 +9,13 @@ from functools import partial
 from typing import Any
 
 from rashomon.harness.campaign.expectation import anomaly_name
-from rashomon.harness.checkers.diagnosis import Cause, Diagnosis
+from rashomon.harness.checkers.diagnosis import Diagnosis, FindingCause
 from rashomon.harness.checkers.guarantees import LOSSES, MISSING_WRITE, READS_CURRENT, WRITES_KEPT, guarantee_of
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA
 from rashomon.harness.checkers.run.liveness import CRASHED
-from rashomon.harness.diagnosis.causes import Proof, find_cause, is_lasting
+from rashomon.harness.diagnosis.causes import TimedProof, find_cause, is_lasting
 from rashomon.harness.diagnosis.explanation.path_cause import ELECTION, NOT_RECEIVED, TOO_FEW_COPIES
 from rashomon.harness.diagnosis.fault_kinds import NETWORK, faults_behind, in_order, kinds_of_injections, stops_all
 from rashomon.harness.diagnosis.fault_suspects import FaultSuspects
@@ -56,7 +56,7 @@ class RunEvidence:
             spec.replica_names,
             WORKLOADS[spec.workload.name].has_transactions(),
             spec.simulation.is_unreliable,
-            not (spec.cluster_kind.runs_programs or spec.has_request_steps),
+            not spec.has_request_steps,
         )
 
 
@@ -95,7 +95,7 @@ class _Diagnoser:
     def diagnose(self, check: CheckResult, finding: Finding) -> Diagnosis:
         run = self._run
         guarantee = self._guarantee(check, finding)
-        proof = Proof(finding, run.timeline, partial(self._suspects.reads_of_change, finding))
+        proof = TimedProof(finding, run.timeline, partial(self._suspects.reads_of_change, finding))
         cause = self._cause(proof, guarantee)
         first_ns, last_ns = _period_of_proof(finding)
         faults = self._suspects.narrow(finding, faults_behind(run.faults, first_ns, last_ns))
@@ -128,7 +128,7 @@ class _Diagnoser:
             return READS_CURRENT if self._is_ordered else WRITES_KEPT
         return guarantee_of(anomaly, self._run.has_transactions)
 
-    def _cause(self, proof: Proof, guarantee: str) -> Cause | None:
+    def _cause(self, proof: TimedProof, guarantee: str) -> FindingCause | None:
         finding = proof.finding
         explanation = finding.explanation
         if explanation is None or not (explanation.cause or explanation.facts):
@@ -137,7 +137,9 @@ class _Diagnoser:
             found = find_cause(proof) if is_covered and self._run.trusts_timeline else None
             if found is None:
                 return None
-            return Cause(phrase=found.phrase, kind=found.kind, replicas=list(found.replicas), evidence="timeline")
+            return FindingCause(
+                phrase=found.phrase, kind=found.kind, replicas=list(found.replicas), evidence="timeline"
+            )
         # For a stale read, it does not matter why the write had not reached the replica. For a loss, only that matters.
         kind = explanation.cause_kind
         if not explanation.cause or (kind == NOT_RECEIVED and is_lasting(finding)):
@@ -147,7 +149,7 @@ class _Diagnoser:
         elif kind == NOT_RECEIVED:
             kind = ""
         evidence = "failed start" if finding.replica_exit else "path"
-        return Cause(phrase=explanation.cause, kind=kind, replicas=explanation.cause_replicas, evidence=evidence)
+        return FindingCause(phrase=explanation.cause, kind=kind, replicas=explanation.cause_replicas, evidence=evidence)
 
     def _may_be_stale_at_first(self, finding: Finding, has_faults: bool) -> bool:
         """Return whether the proof of a loss ends with a read that may only have been stale.

@@ -292,9 +292,11 @@ class _Run:
         try:
             history = record.saved_history()
             statuses = list(SavedHistory(path)) if (path := self.directory / "statuses.jsonl").exists() else []
+            evidence = RunEvidence.of(spec, history, record.injections, statuses)
             if spec.cluster_kind.runs_programs:
                 record.checks = explain_findings(record.checks, history, stream_steps(self.directory), narrate_proof)
-            elif not spec.cluster_kind.simulates_protocol:
+                evidence = replace(evidence, trusts_timeline=False)
+            else:
                 record.checks = explain_failed_starts(record.checks, record.injections, history)
             if record.recording or record.why_not_recorded:
                 is_plain = spec.system.name in PROTOCOLS.paths
@@ -302,7 +304,7 @@ class _Run:
                     record.recording, record.why_not_recorded, statuses, spec.part_by_replica, is_plain
                 )
                 record.checks = explain_with_recording(record.checks, history, cluster)
-            record.checks = diagnose(record.checks, RunEvidence.of(spec, history, record.injections, statuses))
+            record.checks = diagnose(record.checks, evidence)
             if spec.absent_without_faults:
                 record.checks = name_confirmed_step(spec, record.checks, history)
             record.checks = with_crash_evidence(

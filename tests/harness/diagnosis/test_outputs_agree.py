@@ -98,7 +98,7 @@ def test_a_new_rule_appears_in_all_outputs(tmp_path, capsys, monkeypatch):
     def full_moon(proof):
         return FoundCause("the moon was full", kind="moon") if proof.write else None
 
-    monkeypatch.setattr(causes, "RULES", [(causes.Proof, full_moon), *causes.RULES])
+    monkeypatch.setattr(causes, "RULES", [(causes.TimedProof, full_moon), *causes.RULES])
     staged = StagedSearch(tmp_path)
     result = execute("a loss in a failover", staged.directory.with_name("run"))
     monkeypatch.undo()  # the outputs of a search read the stored record

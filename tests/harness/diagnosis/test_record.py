@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rashomon.harness.checkers.check import check
-from rashomon.harness.checkers.diagnosis import Cause, Diagnosis
+from rashomon.harness.checkers.diagnosis import Diagnosis, FindingCause
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
@@ -61,7 +61,7 @@ def test_the_record_of_a_loss_in_a_failover(run):
         takeover_ns=3000 * MILLISECOND,
         faults=["crash"],
         fault_numbers=[1],
-        cause=Cause(phrase="n2 took over without it", replicas=["n1", "n2"], evidence="timeline"),
+        cause=FindingCause(phrase="n2 took over without it", replicas=["n1", "n2"], evidence="timeline"),
     )
 
 
@@ -96,7 +96,7 @@ def test_an_update_of_a_stale_value_keeps_its_cause_without_a_kind(run):
     lose_in_a_failover(run)
     explanation = MessageExplanation("", [], [], "n2 lacked it", cause_kind="not received")
     cause = diagnosis_of(run, anomaly="cas on a stale value", explanation=explanation).cause
-    assert cause == Cause(phrase="n2 lacked it", evidence="path")
+    assert cause == FindingCause(phrase="n2 lacked it", evidence="path")
 
 
 def test_the_evidence_of_a_crash_is_its_failed_start(run):

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.checkers.diagnosis import Cause, Diagnosis
+from rashomon.harness.checkers.diagnosis import Diagnosis, FindingCause
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.diagnosis.explanation.request_steps import attribute_findings, name_confirmed_step
 from rashomon.harness.history.request_steps import TriedStep
@@ -108,8 +108,10 @@ def test_a_finding_about_no_record_keeps_its_headline_and_its_facts(spec):
     assert named(spec, assertion).sentence == "It failed at X: step 0.\nFirst.\nSecond."
 
 
-@pytest.mark.parametrize(("earlier", "kind"), [(None, ""), (Cause(phrase="restarted", kind="restart"), "restart")])
+@pytest.mark.parametrize(
+    ("earlier", "kind"), [(None, ""), (FindingCause(phrase="restarted", kind="restart"), "restart")]
+)
 def test_a_confirmed_step_becomes_the_cause_of_the_diagnosis_and_keeps_its_kind(spec, earlier, kind):
     diagnosis = Diagnosis(anomaly=LOST, guarantee="writes are kept", cause=earlier)
-    cause = Cause(phrase="step 0, and api tried again", kind=kind, replicas=["store"], evidence="step")
+    cause = FindingCause(phrase="step 0, and api tried again", kind=kind, replicas=["store"], evidence="step")
     assert named(spec, lost(diagnosis=diagnosis), step(retried_by=["api"])).diagnosis == replace(diagnosis, cause=cause)

@@ -29,5 +29,5 @@ class FoundCause(NamedTuple):
     line: str | None = None
     messages: Sequence[TracedMessage] = ()
     kind: str = ""
-    """See `Cause.kind`. A search keeps findings with different kinds apart."""
+    """See `FindingCause.kind`. A search keeps findings with different kinds apart."""
     replicas: Sequence[str] = ()

@@ -15,7 +15,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.diagnosis import Cause
+from rashomon.harness.checkers.diagnosis import FindingCause
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
@@ -127,5 +127,5 @@ def _with_cause(finding: Finding, step: TriedStep, spec: RunSpec) -> Finding:
     if (diagnosis := finding.diagnosis) is None:
         return finding
     kind = diagnosis.cause.kind if diagnosis.cause else ""
-    confirmed = Cause(phrase=f"{cause}{retries}", kind=kind, replicas=[step.target], evidence="step")
+    confirmed = FindingCause(phrase=f"{cause}{retries}", kind=kind, replicas=[step.target], evidence="step")
     return replace(finding, diagnosis=replace(diagnosis, cause=confirmed))
