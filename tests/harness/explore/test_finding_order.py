@@ -8,6 +8,7 @@ from itertools import permutations
 
 import pytest
 
+from rashomon.harness.explore.real.earlier_formats import add_missing_damage
 from rashomon.harness.explore.real.grouping import group
 from rashomon.harness.explore.real.state import SearchState
 from tests.harness.explore.test_finding_rules import (
@@ -136,6 +137,7 @@ def test_the_findings_of_an_earlier_version_stay_as_they_were_saved():
     saved = state_of((outcome, trial_of()) for outcome in outcomes)
     new_fields = {"sightings": True, "findings": {"__all__": {"anchor", "merged_into"}}}
     state = SearchState.model_validate_json(saved.model_dump_json(exclude=new_fields))
+    add_missing_damage(state)
     assert record(state, violation(STALE)) == [2]
     assert state.model_dump(exclude=new_fields)["findings"][:2] == saved.model_dump(exclude=new_fields)["findings"]
     assert record(state, violation(with_cause(LOSS_AFTER_RESTART), LOST_DELETE)) == [1, 0]

@@ -14,7 +14,7 @@ from rashomon.harness.campaign.load import load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.diagnosis.explanation.request_steps import StepFinding, attribute_findings, name_confirmed_step
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.real.earlier_formats import read_state
+from rashomon.harness.explore.real.earlier_formats import add_missing_damage, read_state
 from rashomon.harness.explore.real.findings import count_attempt
 from rashomon.harness.explore.real.resume import campaign_path, new_state, save_state
 from rashomon.harness.explore.real.search import Search
@@ -201,9 +201,9 @@ def test_the_guess_of_an_earlier_version_is_withdrawn(tmp_path):
     guess = search.state.findings[0].best.choice.with_faults("a guess", [SELECT])
     finding["best"] = {"entry": search.subjects[0].campaign(guess)}
     stored["runs"][1]["reason"] = finding["sentence"]
-    search = Search(
-        [search.plans[0].subject], read_state(json.dumps({**stored, "format": 1}).encode(), search.subjects)
-    )
+    state = read_state(json.dumps({**stored, "format": 1}).encode(), search.subjects)
+    add_missing_damage(state)
+    search = Search([search.plans[0].subject], state)
     assert search.state.findings[0].sentence == "It was created twice.\nFact."
     assert search.state.tally(0).reason == "run 2: It was created twice."
     play(search, duplicates_at_commit)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import shutil
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -18,11 +19,13 @@ from pydantic_core import from_json, to_json
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.earlier_formats import translate_counts
 from rashomon.harness.explore.real.choice import split_named
-from rashomon.harness.explore.real.findings import planned_damage
+from rashomon.harness.explore.real.findings import planned_damage, settled_sightings
 from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.programs import code_files
 from rashomon.harness.explore.real.state import RealFinding, SearchState, SuspectedStep, Version
 from rashomon.harness.explore.real.steps import step_runs
 from rashomon.harness.explore.real.subject import WITHOUT_MODEL, Entry, Subject
+from rashomon.harness.explore.saved_searches import digest_file, digest_settings
 from rashomon.harness.runs.directories import referenced_files
 from rashomon.harness.sources import files_of_system, short_name
 
@@ -129,10 +132,27 @@ def _fingerprint_by_path(subjects: Sequence[Subject]) -> str:
     return digest.hexdigest()
 
 
+def has_guessed_program_changed(name: str, digest: str, here: Path, results: Path) -> bool:
+    """Check an entry of version 0.4, which guessed the programs from the text of `run`.
+
+    `name` is a program on the `PATH`, or an entry of `here` that stands for all its code, or for that in one language.
+    """
+    path = here / name
+    files = list(code_files(path, results)) if path.is_dir() else [path] if path.is_file() else []
+    groups = [files, *([file for file in files if file.suffix == suffix] for suffix in {file.suffix for file in files})]
+    digests = [digest_settings(list(map(digest_file, group))) for group in groups if group]
+    digests += [digest_file(Path(program)) for program in [shutil.which(name)] if program]
+    return bool(digests) and digest not in digests
+
+
 def add_missing_damage(state: SearchState) -> None:
-    """Derive the damage of the findings that were saved without it. Their runs must have passed `fit_choice`."""
+    """Add the damage and the sightings of findings that were saved without them. Their runs must have passed `fit_choice`."""
     for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
         if not (finding.sightings or finding.is_final):
             finding.sightings = planned_damage(finding.best.choice, finding.anomalies)
             if finding.guarantee == READS_CURRENT:  # it ended its pattern, which may still reveal a loss
                 state.shapes_with_findings.clear()
+    for number, finding in enumerate(state.findings):
+        if finding.anchor is None and not finding.is_final and (settled := settled_sightings(finding, number)):
+            finding.anchor = len(state.sightings)
+            state.sightings += settled

@@ -90,7 +90,6 @@ def add_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[
     """Add the damage of the latest run to the findings. Return the unconfirmed damage that no finding explains."""
     if not (damage := damage_of(trial, outcome)):
         return []
-    _anchor_saved_findings(state)
     latest = [_new_sighting(state, trial, outcome, item, len(state.runs) - 1) for item in damage]
     state.sightings += latest
     members_by_number = _update_findings(state, trial, outcome)
@@ -119,7 +118,6 @@ def add_known_damage(state: SearchState, trial: Trial, run: int, sentence: str) 
 
 def new_damage(state: SearchState, trial: Trial, shown: Sequence[Damage]) -> list[Damage]:
     """Return the damage of a run that no finding explains. That damage is not among the sightings yet."""
-    _anchor_saved_findings(state)
     run = len(state.runs)
     latest = [_new_sighting(state, trial, RunOutcome("violation", "", ""), damage, run) for damage in shown]
     groups = group([*state.sightings, *latest])
@@ -136,15 +134,7 @@ def new_damage(state: SearchState, trial: Trial, shown: Sequence[Damage]) -> lis
     return [sighting.damage for sighting in latest if not is_known(sighting)]
 
 
-def _anchor_saved_findings(state: SearchState) -> None:
-    """Add sightings for the findings that an earlier version has saved."""
-    for number, finding in enumerate(state.findings):
-        if finding.anchor is None and not finding.is_final and (settled := _settled_sightings(finding, number)):
-            finding.anchor = len(state.sightings)
-            state.sightings += settled
-
-
-def _settled_sightings(finding: RealFinding, number: int) -> list[DamageSighting]:
+def settled_sightings(finding: RealFinding, number: int) -> list[DamageSighting]:
     """Return sightings that stand for all runs of a finding, the worst first."""
     choice = finding.best.choice
     damage = finding.sightings or planned_damage(choice, finding.anomalies)
@@ -300,7 +290,7 @@ def _note_recurrence(state: SearchState, trial: Trial, sighting: DamageSighting,
     damage = replace(sighting.damage, cause=next(filter(None, causes), ""))
     explained = sighting.model_copy(update={"key": key_of(trial.subject, trial.choice, damage), "damage": damage})
     group_by_index = {
-        index: _settled_sightings(earlier.finding, index)
+        index: settled_sightings(earlier.finding, index)
         for index, earlier in enumerate(state.earlier_findings)
         if earlier.finding.guarantee == damage.guarantee
     }

@@ -67,19 +67,6 @@ def _of_software(system: ExternalSystem) -> Digests:
     return {Path(program).name: digest_file(Path(program)) for program in programs if program}
 
 
-def has_guessed_program_changed(name: str, digest: str, here: Path, results: Path) -> bool:
-    """Check an entry of version 0.4, which guessed the programs from the text of `run`.
-
-    `name` is a program on the `PATH`, or an entry of `here` that stands for all its code, or for that in one language.
-    """
-    path = here / name
-    files = list(_code_files(path, results)) if path.is_dir() else [path] if path.is_file() else []
-    groups = [files, *([file for file in files if file.suffix == suffix] for suffix in {file.suffix for file in files})]
-    digests = [digest_settings(list(map(digest_file, group))) for group in groups if group]
-    digests += [digest_file(Path(program)) for program in [shutil.which(name)] if program]
-    return bool(digests) and digest not in digests
-
-
 def _of_project(system: ComposeSystem, results: Path) -> Digests:
     from rashomon.harness.clusters.hosts.docker.engine import Engine  # slow to import
 
@@ -102,12 +89,13 @@ def _of_service(service: ComposeService, results: Path) -> Digests:
     sources.append(as_mapping(service.keys.get("build")).get("context", ""))
     parts: list[object] = [service.dockerfile, service.configuration]
     for path in (Path(source) for source in sources if Path(source).is_absolute()):
-        files = _code_files(path, results) if path.is_dir() else filter(is_code, [path])
+        files = code_files(path, results) if path.is_dir() else filter(is_code, [path])
         parts += map(digest_file, files)
     return {f"the code of the service {service.name}": digest_settings(parts)}
 
 
-def _code_files(directory: Path, results: Path) -> Iterator[Path]:
+def code_files(directory: Path, results: Path) -> Iterator[Path]:
+    """Yield the files of code below a directory, in a fixed order."""
     return filter(is_code, islice(_files_in(directory, results.resolve()), _MAX_FILES))
 
 

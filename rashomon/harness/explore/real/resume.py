@@ -19,9 +19,9 @@ import yaml
 from rashomon.harness.campaign.load import SEARCH_STATE
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.explore.real.choice import RunChoice, split_named
-from rashomon.harness.explore.real.earlier_formats import add_missing_damage, read_state
+from rashomon.harness.explore.real.earlier_formats import add_missing_damage, has_guessed_program_changed, read_state
 from rashomon.harness.explore.real.loaded_files import changed_files, directory_to_observe
-from rashomon.harness.explore.real.programs import digest_programs, has_guessed_program_changed
+from rashomon.harness.explore.real.programs import digest_programs
 from rashomon.harness.explore.real.relative_paths import relative_system
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.search import Search
