@@ -222,7 +222,7 @@ def _parse_sqlite(rest: str, directory: Path) -> DatabaseUrl:
         raise BadInput(_SQLITE_NEEDS_FILE)
     if query:
         raise BadInput("a SQLite URL cannot have parameters: remove everything from the `?` on")
-    return DatabaseUrl("sqlite", os.path.realpath(directory / os.path.expanduser(_decode(path))))  # noqa: PTH111
+    return DatabaseUrl("sqlite", os.path.realpath(directory / os.path.expanduser(unquote(path))))  # noqa: PTH111
 
 
 def _parse_server(scheme: str, rest: str) -> DatabaseUrl:
@@ -248,12 +248,12 @@ def _parse_server(scheme: str, rest: str) -> DatabaseUrl:
     if schemas := [parameters.pop(name) for name in _SCHEMA_NAMES if name in parameters]:
         search_path = schemas[0].replace(" ", "\\ ")
         parameters["options"] = f"{parameters.get('options', '')} -csearch_path={search_path}".strip()
-    secrets = {"password": _decode(password)} | {
+    secrets = {"password": unquote(password)} | {
         name: parameters.pop(name) for name in _SECRET_NAMES if name in parameters
     }
     secrets = {name: value for name, value in secrets.items() if value}
     return DatabaseUrl(
-        scheme, _decode(database), parameters.pop("user", _decode(user)), parsed_servers, parameters, secrets
+        scheme, unquote(database), parameters.pop("user", unquote(user)), parsed_servers, parameters, secrets
     )
 
 
@@ -264,7 +264,7 @@ def _parse_host(text: str) -> tuple[str, str]:
             "the database URL has no valid HOST:PORT, such as db:5432 or [::1]:5432: check that `@` follows the password, "
             f"and {_ENCODE}"
         )
-    host = match[1].strip("[]") if match[1].startswith("[") else _decode(match[1])
+    host = match[1].strip("[]") if match[1].startswith("[") else unquote(match[1])
     return host, match[2] or ""
 
 
@@ -285,15 +285,5 @@ def _parse_query(scheme: str, query: str) -> list[tuple[str, str]]:
             raise BadInput(
                 f"the database URL has the unsupported parameter {given!r}: remove it; the supported parameters are {known}"
             )
-        items.append((name, _decode(value) if has_value else "true"))
+        items.append((name, unquote(value) if has_value else "true"))
     return items
-
-
-def _decode(text: str) -> str:
-    """Decode percent escapes. Text that is not validly percent-encoded, such as `50%off`, is returned unchanged."""
-    if re.search(r"%(?![0-9A-Fa-f]{2})", text):
-        return text
-    try:
-        return unquote(text, errors="strict")
-    except UnicodeDecodeError:
-        return text

@@ -33,6 +33,7 @@ def no_remembered_passwords(monkeypatch):
     ("given", "stored", "password"),
     [
         ("postgres://app:pw@db:5432/shop", "postgresql://app@db:5432/shop", "pw"),
+        ("postgresql://app:50%off%2541@db/shop", "postgresql://app@db/shop", "50%off%41"),
         (" postgresql+psycopg://app:p%40w@db/shop\n", "postgresql://app@db/shop", "p@w"),
         ("postgresql://app:a@b/c:d#e?f%g@db/shop?sslmode=require", "postgresql://app@db/shop?sslmode=require", "a@b/c:d#e?f%g"),
         ("postgresql://app:12?c=d@db/shop", "postgresql://app@db/shop", "12?c=d"),
