@@ -1,4 +1,4 @@
-"""Every name of an earlier release still exists."""
+"""Every name that the manual of a release shows still exists."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_a_new_member_is_recorded_only_if_it_is_documented(monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_released_member_stays_checked_although_it_is_not_documented(monkeypatch):
+def test_a_released_member_stays_checked_although_the_api_reference_does_not_list_it(monkeypatch):
     assert "python System.roles" not in current_names(only_documented=True)
     assert "python System.roles" in names_to_record() & current_names()
     monkeypatch.delattr(System, "roles")

@@ -292,7 +292,7 @@ def check_options(
         if first["type"] == "extra_forbidden" and not model.model_fields:
             sentence = f"{kind} {name!r} takes no options: remove {option!r}"
         elif first["type"] == "extra_forbidden":
-            sentence = unknown_name(f"option of {kind} {name!r}:", option, [*model.model_fields, *more])
+            sentence = str(unknown_name(f"option of {kind} {name!r}:", option, [*model.model_fields, *more]))
         else:
             sentence = f"{kind} {name!r}, {sentence}"
         raise validation_error(sentence, *key_path, *first["loc"]) from error

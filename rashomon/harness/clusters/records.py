@@ -94,7 +94,7 @@ class ClusterRecord:
 
     @property
     def folder(self) -> str:
-        """The working directory of the command that started the cluster. Empty in records from older versions of Rashomon."""
+        """The working directory of the command that started the cluster. Empty if it is unknown."""
         return str(self.facts.get("folder", ""))
 
     @property

@@ -799,7 +799,7 @@ class MultiPaxos(Protocol):
         self.applied = snapshot["applied"]
         self.machine.restore(snapshot["machine"])
         self.clients.restore(snapshot["clients"])
-        self._set_members(snapshot.get("members", self.members))  # older snapshots have no members
+        self._set_members(snapshot["members"])
         for slots in (self.accepted, self.chosen):
             for slot in [slot for slot in slots if slot <= self.applied]:
                 del slots[slot]

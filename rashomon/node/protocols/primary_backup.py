@@ -593,7 +593,7 @@ class PrimaryBackup(RecordCountingProtocol):
 
     def _restore(self, state: dict[str, Any]) -> None:
         self.view = View.from_json(state["view"])
-        self.admitted = tuple(state.get("admitted", self.io.first_members))  # older snapshots lack this field
+        self.admitted = tuple(state["admitted"])
         self.applied = state["applied"]
         self.machine.restore(state["machine"])
         self.clients = ClientTable(state["clients"])

@@ -26,9 +26,11 @@ from rashomon.harness.checkers.models.lock import Lock
 from rashomon.harness.checkers.models.log import Log
 from rashomon.harness.checkers.models.mailbox import Mailbox
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.queue import Queue, Stack
-from rashomon.harness.checkers.models.register import Register, WriteOnce
+from rashomon.harness.checkers.models.queue import Queue
+from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.set import Set
+from rashomon.harness.checkers.models.stack.model import Stack
+from rashomon.harness.checkers.models.write_once.model import WriteOnce
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from tests.support.brute import linearizable, operation

@@ -15,9 +15,10 @@ from rashomon.harness.checkers.linearizable.decision import Decision
 from rashomon.harness.checkers.linearizable.linearization import find_linearization, verify_linearization
 from rashomon.harness.checkers.linearizable.search import SearchProgress, search_any, take_turns
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.queue import Queue, Stack
+from rashomon.harness.checkers.models.queue import Queue
 from rashomon.harness.checkers.models.shared import duplicates
 from rashomon.harness.checkers.models.shared.duplicates import match_duplicates
+from rashomon.harness.checkers.models.stack.model import Stack
 from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support.brute import linearizable, operation
 from tests.support.histories import history_with_single_anomaly, linearizable_history

@@ -21,12 +21,13 @@ from rashomon.harness.checkers.models.lock import Lock
 from rashomon.harness.checkers.models.log import Log
 from rashomon.harness.checkers.models.mailbox import Mailbox
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.queue import Queue, Stack
+from rashomon.harness.checkers.models.queue import Queue
 from rashomon.harness.checkers.models.queue.search import search_queue
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.checkers.models.set.search import search_set
 from rashomon.harness.checkers.models.shared.sequence_search import search_sequence
+from rashomon.harness.checkers.models.stack.model import Stack
 from rashomon.harness.checkers.models.stack.search import search_stack
 from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support.brute import linearizable, linearizable_register_history, operation

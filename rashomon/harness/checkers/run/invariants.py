@@ -51,10 +51,6 @@ class ReportedViolations(Checker):
         return CheckResult(self.name, "unknown", sentence)
 
 
-Invariants = ReportedViolations
-"""An alias of `ReportedViolations`, because campaigns and stored runs may refer to the checker by this path."""
-
-
 def _describe(event: Event) -> str:
     """Return the text of an invariant violation, with its time on an additional line.
 

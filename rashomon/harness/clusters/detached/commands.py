@@ -237,8 +237,7 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
     network, namespace = record.children[NETWORK].pid, record.facts["namespaces"][replica]
     hosts = record.data / "hosts"
     directory = record.data / replica
-    # A cluster that version 0.1 started has one user for all replicas.
-    user = record.facts["users"][replica] if "users" in record.facts else record.facts["user"]
+    user = record.facts["users"][replica]
     temporary: Path | None = Place(replica, replica, 0, 0, directory).temporary
     view = None
     if "data_paths" in record.facts:

@@ -159,7 +159,7 @@ def _describe_faults(state: FaultState, replica_states: Mapping[str, str]) -> It
         yield f"{fault['number']:<4}{fault['name']} {fault['description']}"
         yield f"    {describe_evidence(fault)}"
         running = [replica for replica in fault["targets"] if replica_states.get(replica) == "up"]
-        if running and fault.get("stops_targets"):
+        if running and fault["stops_targets"]:
             yield f"    no longer in effect on {', '.join(running)}, which has been started or resumed since"
 
 
