@@ -20,7 +20,7 @@ import sys
 import textwrap
 import time
 import traceback
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
@@ -201,13 +201,17 @@ class MutatedModule:
                 yield Mutant(class_by_method.get(function), function.name.value, line, source_of(function), mutated)
 
     def tests_of(self, mutant: Mutant) -> list[str]:
-        """Return the tests that a mutant can affect: first those that have killed other mutants, then the fastest."""
+        """Return the tests that a mutant can affect: first those that have killed other mutants, then the rest of their files."""
         lines = self._lines_by_local_constant.get(mutant.constant) if mutant.constant else [mutant.line]
         tests = self.tests
         if lines is not None:
             tests = tests & {test for line in lines for test in _tests_by_line[self.path, line]}
         killers = [test for test in self.killers if test in tests]
-        return [*killers, *sorted(tests.difference(killers), key=_seconds_by_test.__getitem__)]
+        kills_by_file = Counter(map(_file_of, self.killers))
+        others = sorted(
+            tests.difference(killers), key=lambda test: (-kills_by_file[_file_of(test)], _seconds_by_test[test])
+        )
+        return [*killers, *others]
 
     def killer(self, mutant: Mutant, tests: Sequence[str]) -> str | None:
         """Return the first of these tests that fails with a mutant."""
@@ -275,8 +279,12 @@ class MutatedModule:
             exec(compile(source, self.path, "exec"), vars(self.module))
         position_by_test = {test: position for position, test in enumerate(tests)}
         session = _item_by_test[tests[0]].session
-        for file in dict.fromkeys(test.partition("::")[0] for test in tests):
+        for file in dict.fromkeys(map(_file_of, tests)):
             yield from sorted(session.perform_collect([file]), key=lambda item: position_by_test.get(item.nodeid, 0))
+
+
+def _file_of(test: str) -> str:
+    return test.partition("::")[0]
 
 
 @cache

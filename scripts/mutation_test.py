@@ -28,8 +28,9 @@ _DIAGNOSIS_TESTS = [
     "checkers/test_deletes.py",
     "explore/test_finding_order.py",
     "explore/test_real_steps.py",
+    "report/test_headline.py",
+    "report/test_report_log_lines.py",
 ]
-_DIAGNOSIS_TESTS += ["report/test_headline.py", "report/test_report_log_lines.py"]
 _FINDING_TESTS = ["explore/test_finding_rules.py", "explore/test_finding_order.py"]
 TESTS_BY_MODULE = {
     "checkers/run/conditions.py": ["checkers/test_conditions.py", "checkers/test_run_verdict.py"],

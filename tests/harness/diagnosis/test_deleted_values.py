@@ -94,7 +94,7 @@ def test_with_unreadable_messages_the_source_is_known_only_if_no_data_arrived(co
     [
         ("partition", "n3 was cut off from n1 during the delete, and kept the value"),
         ("pause", "n3 was paused during the delete, and kept the value"),
-        ("delay", ""),
+        ("slow", ""),
     ],
 )
 def test_a_replica_that_missed_the_delete_in_an_outage(fault, cause):

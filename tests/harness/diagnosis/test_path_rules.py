@@ -467,7 +467,7 @@ def test_the_fault_that_kept_the_write_from_the_reader_is_named(name, ended, out
     assert found(rules.not_received, run) == (f"{action} {outage}", "not received")
 
 
-@pytest.mark.parametrize("name", ["partition", "delay"])
+@pytest.mark.parametrize("name", ["partition", "slow"])
 def test_a_reader_in_the_majority_or_behind_a_slow_link_was_not_cut_off(name):
     run = MissedRun()
     run.fault("partition", 900, 6000, "n1" if name == "partition" else "n3")
