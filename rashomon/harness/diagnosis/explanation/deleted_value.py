@@ -147,7 +147,7 @@ class _DeletePath:
                 if outage := self._outage(message.source):
                     line = f"{message.source} {outage} during the delete. {line}"
                 shown = [self.value.for_results(message, self.run.excerpts)]
-                return FoundCause(f"{message.source} sent the deleted value back to {node}", line, shown, "sent back")
+                return FoundCause(f"{message.source} sent the deleted value back to {node}", line, shown)
         return None
 
     def _restarted(self) -> FoundCause | None:
