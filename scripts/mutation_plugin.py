@@ -201,7 +201,7 @@ class MutatedModule:
                 yield Mutant(class_by_method.get(function), function.name.value, line, source_of(function), mutated)
 
     def tests_of(self, mutant: Mutant) -> list[str]:
-        """Return the tests that a mutant can affect: first those that have killed other mutants, then the rest of their files."""
+        """Return the tests that a mutant can affect: first those that have killed others, then the rest of their files."""
         lines = self._lines_by_local_constant.get(mutant.constant) if mutant.constant else [mutant.line]
         tests = self.tests
         if lines is not None:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.result import CheckResult, Finding, ReplicaExit
+from rashomon.harness.checkers.result import CheckResult, Finding, KeptFiles, MessageExplanation, ReplicaExit
 from rashomon.harness.clusters.disks import restart_files
 from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
 from rashomon.harness.history.faults import RecordedInjection
@@ -137,3 +137,67 @@ def test_the_files_of_a_start_line_are_relative_to_its_project_and_its_variables
     directory = replica.run / kept.path
     assert {str(path.relative_to(directory)) for path in directory.rglob("*")} == {"data", "_outside", "_outside/log"}
     assert "export" not in kept.command
+
+
+def kept_kills(evidence):
+    return [int(files.path.removeprefix("crashes/")[0]) for files in evidence.kept] if evidence else []
+
+
+@pytest.mark.parametrize(
+    ("finding", "kills"),
+    [
+        (loss(20, 40), [2, 4]),
+        (loss(15, 16, 35), [2, 3]),
+        (loss(35), [3]),
+        (replace(loss(), operations=[{"call": 15 * SECOND}, {"call": 25 * SECOND, "return": 35 * SECOND}]), [2, 3]),
+        (replace(CRASH, prefix_end=25 * SECOND), [2]),
+        (replace(CRASH, prefix_end=None), [5]),
+    ],
+)
+def test_the_restarts_are_those_between_the_last_two_operations_or_else_the_last_before(replica, finding, kills):
+    for _ in range(5):
+        replica.kill(b"a")
+    assert kept_kills(replica.evidence(finding)) == kills
+
+
+def test_files_are_kept_for_the_first_violation_of_each_anomaly_and_cause(replica):
+    replica.kill(b"a")
+    explained = replace(CRASH, explanation=MessageExplanation("", [], [], cause_kind="failed start: x"))
+    unexplained = replace(CRASH, explanation=MessageExplanation("", [], []))
+    checks = [
+        CheckResult("c", "unknown", "", [CRASH]),
+        CheckResult("c", "violation", "", [CRASH, unexplained, explained]),
+    ]
+    checks = with_crash_evidence(checks, replica.faults, replica.archive, replica.run)
+    assert [kept_kills(finding.crash) for check in checks for finding in check.findings] == [[], [1], [], [1]]
+
+
+def test_the_nearest_partly_written_file_on_each_side_of_the_write_is_described(replica):
+    for _ in range(4):
+        replica.kill(b"a", left="torn", start=1, end=2)
+    assert [state[:7] for state in replica.evidence(loss(30, 45)).states] == ["kill #2", "kill #3"]
+
+
+@pytest.mark.parametrize(
+    ("count", "last"), [(4, "kill #1 left"), (5, "The evidence of the faults lists more partly written files.")]
+)
+def test_four_partly_written_files_are_described(replica, count, last):
+    replica.kill(b"a")
+    replica.faults[0].measurements = [
+        {"replica": "n1", "file": f"log{number}", "left": "torn", "start": 1, "end": 2} for number in range(count)
+    ]
+    states = replica.evidence().states
+    assert (len(states), states[-1].startswith(last)) == (count, True)
+
+
+def test_files_that_cannot_be_written_leave_a_remark(replica):
+    replica.kill(b"a")
+    (replica.run / "crashes").write_text("in the way")
+    remark = "The files of n1 after fault #1 were not kept: they could not be written (File exists)."
+    assert replica.evidence().kept == [KeptFiles("n1", 1, remarks=[remark])]
+
+
+def test_kept_files_name_their_replica_and_their_kill(replica):
+    replica.kill(b"a")
+    (kept,) = replica.evidence().kept
+    assert replace(kept, command="") == KeptFiles("n1", 1, "crashes/1-n1")

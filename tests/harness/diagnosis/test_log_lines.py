@@ -87,7 +87,7 @@ def test_only_the_beginnings_of_regular_files_are_read_in_virtual_time(run, monk
     for replica, text in [("n1", "one\ntwo\n"), ("n2", "one\ntwo\n"), ("n3", "one\n")]:
         (run / "logs" / f"{replica}.log").write_text(text)
     (run / "logs" / "link.log").symlink_to("n1.log")
-    assert read_virtual_logs(run) == (dict.fromkeys(["n1", "n2", "n3"], ["one"]), ["n1", "n2"])
+    assert read_virtual_logs(run) == ({replica: ["one"] for replica in ("n1", "n2", "n3")}, ["n1", "n2"])
 
 
 # ---- Warnings
