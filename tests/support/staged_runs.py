@@ -82,6 +82,9 @@ class Run:
                 self.read(key, value, replica)
         self.add(condition_event(DATA_SEEN_AGAIN, None))
         self.add(condition_event(CAUGHT_UP, None, caught_up))
+        self.check()
+
+    def check(self):
         self.checks = run_checkers(make_checkers(self.spec), self.events, check_options(self.spec))
 
     def evidence(self, missed_stale_reads=False):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, ReplicaExit
 from rashomon.harness.diagnosis.facts import with_facts
 
@@ -42,6 +43,17 @@ PROOFS = {
     "by a cas": ([ONE, TWO, ("cas", [1, 3], True)], (1, 2)),
     "not by a cas that saw the write": ([ONE, ("read", None, None), ("cas", [1, 3], True)], (0, 1)),
     "not by a read of the result of a cas": ([("cas", [0, 1], True), ("read", None, 0), ("read", None, 1)], (0, 1)),
+    "not a failed write that was read": ([ONE, (*TWO, "fail"), ("read", None, 2), ("read", None, None)], (0, 3)),
+    "by a rejected cas from the write": ([ONE, ("cas", [1, 3], False)], (0, 1)),
+    "by a read of the expected value of a cas": ([("cas", [0, 1], True), ("read", None, [0])], (0, 1)),
+    "not by a read of a written list": (
+        [("write", [1, 2], None), ("read", None, None), ("read", None, [1, 2])],
+        (0, 1),
+    ),
+    "not by a read of what a transaction has read": (
+        [transaction(("r", "y", None), ("w", "x", 1)), transaction(("r", "x", None))],
+        (0, 1),
+    ),
     "an element before one that was found": ([("add", 1, None), ("add", 2, None), ("read", None, [2])], (0, 2)),
     "an append of a transaction": (
         [
@@ -98,3 +110,26 @@ def test_a_stored_value_of_another_key_is_read_from_its_sentence():
         "p0 wrote 7 to k2.0, not to k1.0."
     )
     assert completed(Finding("linearizable", "value from nowhere", sentence)).other_key == "k2.0"
+
+
+@pytest.mark.parametrize(
+    "anomaly",
+    [
+        *("lost write", "missing write", "missing delete", "resurrected key", "replica behind", "replicas disagree"),
+        *("order reversed", "cas on a stale value", "cas refused wrongly", "two CAS from one value"),
+        *("empty although it was not", "out of order", "log position taken twice", "logs differ"),
+    ],
+)
+def test_each_anomaly_that_a_missed_change_can_cause_gets_an_omission(anomaly):
+    assert completed(Finding("mine", anomaly, "", operations=proof_of(ONE, ("read", None, None)))).omission.update == 0
+
+
+def test_a_read_that_begins_at_the_acknowledgment_of_a_write_can_miss_it():
+    write, read = proof_of(ONE, ("read", None, None))
+    assert completed(Finding("mine", "stale read", "", operations=[write, {**read, "call": write["return"]}])).omission
+
+
+def test_a_stored_cas_that_ignored_its_expected_value_is_read_from_its_sentence():
+    assert completed(
+        Finding("linearizable", "cas on a stale value", f"It failed.\n{IGNORED_ON_MISSING_KEY}")
+    ).ignores_expected_value
