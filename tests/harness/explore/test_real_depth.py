@@ -10,8 +10,8 @@ from pydantic import TypeAdapter
 
 from rashomon.cli.output.real_coverage import describe_changed_values, describe_left_out, describe_unused_faults
 from rashomon.harness.explore.real.candidates import smaller_versions
-from rashomon.harness.explore.real.coverage import measure_coverage
 from rashomon.harness.explore.real.load import is_overwhelmed
+from rashomon.harness.explore.real.outcomes import measure_coverage
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.values import Acceptance, learn_acceptance
@@ -220,26 +220,12 @@ def test_later_runs_have_fewer_clients_once_the_cluster_was_overwhelmed(tmp_path
     assert {case.clients.concurrency for case in first_pass(search)} == {10}
 
 
-def test_only_faults_with_a_measured_effect_count_as_covered(tmp_path):
-    search = search_of(describe(tmp_path))
-    case = search.subjects[0].case(search.next_trial().choice)
+def test_only_faults_with_a_measured_effect_count_as_covered():
     injections = [
         RecordedInjection(1, "kill", SECOND, healing_at=3 * SECOND, proof="verified"),
         RecordedInjection(2, "pause", 0, healing_at=9 * SECOND, proof="ineffective"),
     ]
-    writes = [operation(call=0.5), operation(call=2), operation(call=2, type="info"), operation(call=2, seconds=2)]
-    expected = RunCoverage(faults=["kill"], longest_fault_seconds=2, writes_during_fault=1)
-    assert measure_coverage(case, injections, writes) == expected
-
-
-def test_the_coverage_has_only_the_kinds_of_value_that_were_acknowledged(tmp_path):
-    search = search_of(describe(tmp_path))
-    case = search.subjects[0].case(search.plans[0].with_all_values("register"))
-    writes = [
-        operation(value=value_of_kind("1-kib", 1)),
-        operation(value=value_of_kind("64-kib", 2), type="info"),
-    ]
-    assert measure_coverage(case, [], writes).value_kinds == ["1-kib"]
+    assert measure_coverage(injections) == RunCoverage(faults=["kill"])
 
 
 def test_the_summary_names_only_the_values_that_were_acknowledged_and_changed(tmp_path):
@@ -253,8 +239,8 @@ def test_the_summary_names_only_the_values_that_were_acknowledged_and_changed(tm
 
 def test_the_summary_names_the_faults_that_are_left_out(tmp_path):
     runs = [
-        RunCoverage(faults=["kill", "partition"], longest_fault_seconds=22.1, writes_during_fault=40),
-        RunCoverage(faults=["pause"], writes_during_fault=5120, value_kinds=["unicode", "1-kib", "64-kib"]),
+        RunCoverage(faults=["kill", "partition"]),
+        RunCoverage(faults=["pause"]),
     ]
     (unused,) = describe_unused_faults(search_of(describe(tmp_path)).plans[0], runs)
     assert "clock" in unused and "`survives`" in unused and "kill" not in unused and "upgrade" not in unused

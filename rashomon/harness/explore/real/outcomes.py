@@ -18,7 +18,6 @@ from rashomon.harness.checkers.run.downtime import takeover_times
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.diagnosis.explanation.request_steps import attribute_findings
 from rashomon.harness.diagnosis.fault_kinds import kinds_of_faults, planned_kinds
-from rashomon.harness.explore.real.coverage import measure_coverage
 from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.point_suspects import suspects_of
@@ -28,6 +27,7 @@ from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
 from rashomon.harness.history.ballast import BallastRecord, is_ballast_key
 from rashomon.harness.history.events import SavedHistory
+from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.history.point_coverage import PointCoverage
@@ -64,7 +64,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         ineffective_kinds=ineffective_kinds,
         was_interrupted=result.interrupted,
         injections=len(result.injections),
-        coverage=measure_coverage(case, result.injections, []) if result.verdict == "valid" else None,
+        coverage=measure_coverage(result.injections) if result.verdict == "valid" else None,
     )
     history = SavedHistory(result.directory / "history.jsonl")
     if case.ballast_mib:
@@ -90,6 +90,10 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     if result.verdict == "valid" and (missed := len(case.nemesis.streams) - len(steps)):
         reason += f"; no request reached {missed} of the steps"
     return replace(outcome, reason=reason, exchanges=exchanges, step_findings=found)
+
+
+def measure_coverage(injections: Sequence[RecordedInjection]) -> RunCoverage:
+    return RunCoverage(faults=sorted({injection.fault for injection in injections if injection.proof == "verified"}))
 
 
 def _with_measurements(
@@ -123,7 +127,6 @@ def _with_measurements(
         lacks_failover=bool(failovers) and longest_failover is None,
         cluster_seconds=round(max(0.0, (result.seconds.total or 0.0) - (result.seconds.work or 0.0)), 1),
         setup_seconds=result.seconds.setup or 0.0,
-        coverage=outcome.coverage and measure_coverage(case, result.injections, writes),
     )
 
 

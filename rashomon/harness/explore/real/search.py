@@ -67,7 +67,6 @@ class Search(Scheduler):
         outcome_fields = {name: getattr(outcome, name) for name in names}
         outcome_fields["anomalies"] = outcome.confirmed_anomalies
         outcome_fields["patterns"] = [tried.words for tried in tried_patterns(trial, outcome)]
-        outcome_fields["has_limits"] = trial.choice.has_limits
         outcome_fields["set_aside"] = "failed" if outcome.verdict == "failed" else outcome.set_aside
         case = self.case_of(trial)
         settings = [*settings_of(case, self.subjects[trial.subject].explore.options)]

@@ -61,13 +61,10 @@ Purpose = Literal[
 
 
 class RunCoverage(BaseModel):
-    """How hard a valid run has tested the system."""
+    """What a valid run has tested."""
 
     faults: list[str] = []
-    longest_fault_seconds: float = 0.0
-    writes_during_fault: int = 0
-    """The largest number of writes that succeeded during one fault."""
-    value_kinds: list[ValueKind] = []
+    """The names of the faults whose effect was measured."""
 
 
 class Learned(BaseModel):
@@ -104,7 +101,6 @@ class Run(BaseModel):
     anomalies: list[str] = []
     patterns: list[str] = []
     """The fault patterns that the run has tried. Earlier versions did not store them."""
-    has_limits: bool = False
     settings: list[str] = []
     """See `settings_of`. Earlier versions did not store them."""
     set_aside: SetAside | None = "earlier"
