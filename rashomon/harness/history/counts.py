@@ -102,11 +102,6 @@ class RunCounts:
         rows = (self.total if period is None else period).values()
         return sum(row.get(name, 0) for row in rows for name in names)
 
-    @property
-    def injected_kinds(self) -> list[str]:
-        """The kinds of the faults that had a measured effect."""
-        return list(dict.fromkeys(row.kind for row in self.faults if row.had_effect))
-
 
 @dataclass(frozen=True, kw_only=True)
 class Counts:

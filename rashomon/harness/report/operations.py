@@ -54,8 +54,6 @@ class DisplayedOperation:
     """The replica that received the first attempt."""
     span: str = ""
     """The operation's position in a history without timestamps, such as `line 3 - 4`. Its times are then only an order."""
-    only_reads: bool = False
-    """Whether the operation of a finding is a read-only transaction."""
     statements: tuple[str, ...] = ()
     """The SQL of a finding's transaction."""
 
@@ -134,7 +132,6 @@ def operation_of_finding(operation: dict[str, Any], proof: Sequence[dict[str, An
         before=tuple(plain_text(name, 20) for name in as_list(operation.get("before"))),
         statements=tuple(plain_text(line, 600) for line in as_list(operation.get("statements"))),
         span=plain_text(operation.get("span") or "", 60),
-        only_reads=steps is not None and all(as_list(step)[:1] == ["r"] for step in as_list(operation.get("value"))),
     )
 
 

@@ -55,7 +55,7 @@ def test_operations_count_under_the_role_that_their_replica_had_then():
 def test_the_table_adds_up_writes_and_names_the_faults_that_had_an_effect():
     counts = failover()
     assert (counts.successes(), counts.successes(is_write=True), counts.successes(period=counts.final)) == (8, 2, 3)
-    assert counts.injected_kinds == ["pause"]
+    assert [row.kind for row in counts.faults if row.had_effect] == ["pause"]
 
 
 def test_the_table_is_stored_with_the_results():
