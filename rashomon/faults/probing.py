@@ -111,9 +111,9 @@ class ExpectedPing:
         return ping.outcome in self.chance_outcomes and not self.meets(ping)
 
 
-def expect_ok(attempts: int = 3) -> ExpectedPing:
-    """Return the expectation that a ping succeeds within the given number of attempts."""
-    return ExpectedPing("ok", lambda ping: ping.outcome == "ok", PING_TIMEOUT_SECONDS, attempts)
+def expect_ok() -> ExpectedPing:
+    """Return the expectation that a ping succeeds within three attempts."""
+    return ExpectedPing("ok", lambda ping: ping.outcome == "ok", PING_TIMEOUT_SECONDS, attempts=3)
 
 
 def expect_failure(outcome: str, timeout_seconds: float | None = None) -> ExpectedPing:

@@ -11,7 +11,7 @@ import hashlib
 import random
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
 
 INTERVAL_JITTER = 0.2
@@ -59,9 +59,6 @@ class PlannedInjection:
     """The injection's position in the run, in order of time, starting at 1."""
     seed: int
     """The seed for the fault's random choices, such as its targets."""
-
-    def as_json(self) -> dict[str, Any]:
-        return asdict(self)
 
 
 def plan_injections(streams: Sequence[StreamLike], duration_seconds: float, seed: int) -> list[PlannedInjection]:

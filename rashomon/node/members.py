@@ -15,10 +15,7 @@ part of the replicated state, and can change during a run. These rules keep a me
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any, TypeVar
-
-Value = TypeVar("Value", bound=Any)
+from collections.abc import Collection, Iterable, Iterator
 
 
 class Members:
@@ -44,12 +41,6 @@ class Members:
     def agree(self, replicas: Collection[str]) -> bool:
         """Return whether `replicas` includes a majority of each group. Replicas that are not members are ignored."""
         return all(2 * len(group.intersection(replicas)) > len(group) for group in self.groups)
-
-    def reached(self, values: Mapping[str, Value]) -> Value:
-        """Return the highest value that a majority of each group has reached. `values` must have an entry for every
-        member.
-        """
-        return min(sorted((values[member] for member in group), reverse=True)[len(group) // 2] for group in self.groups)
 
     def __contains__(self, replica: object) -> bool:
         return any(replica in group for group in self.groups)

@@ -278,7 +278,7 @@ class LinesTrial:
         self._position_by_replica[replica] = self._position
         self._settle(_LINE_SETTLE_SECONDS)
         if not pasted.is_named:
-            self._await_end_of_line(replica, pasted)
+            self._await_end_of_line(replica)
         if self._reject_uses(replica, pasted).has_used_directory:
             self._dependent_lines.add(self._position)
         self._reject_lost_state(replica, pasted)
@@ -314,7 +314,7 @@ class LinesTrial:
                 name, pasted, "opens a descriptor that later lines would lack: redirect each command instead"
             )
 
-    def _await_end_of_line(self, replica: str, pasted: PastedLine) -> None:
+    def _await_end_of_line(self, replica: str) -> None:
         """Wait for the end of a line whose server listens, unless that server is in the foreground."""
         script = self._script
         began = time.monotonic()
@@ -451,7 +451,7 @@ class LinesTrial:
         if line.starts:
             self._pasted_by_replica[replica] = pasted
             self._settle(_LINE_SETTLE_SECONDS)
-            self._await_end_of_line(replica, pasted)
+            self._await_end_of_line(replica)
             self._require_restartable(replica, pasted, start_seconds)
             return
         server = self._processes.server_of(replica)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections import Counter
+from dataclasses import asdict
 from typing import Any
 
 import pytest
@@ -28,7 +29,7 @@ def stream(*faults: str, for_seconds: float = 3.0, **fields: Any) -> FaultStream
 
 
 def without_number(planned: PlannedInjection) -> dict[str, Any]:
-    return {**planned.as_json(), "number": None}
+    return {**asdict(planned), "number": None}
 
 
 STREAMS = st.lists(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import random
 
 from rashomon.node.members import Members
 
@@ -29,16 +28,6 @@ def test_two_groups_agree_only_together():
     assert list(both) == ["n1", "n2", "n3", "n4", "n5", "n6"]
     assert "n5" in both
     assert "n7" not in both
-
-
-def test_the_value_that_a_majority_has_reached():
-    rng = random.Random(1)
-    names = [f"n{number}" for number in range(1, 7)]
-    for _ in range(2_000):
-        groups = [rng.sample(names, rng.randint(1, 6)) for _ in range(rng.randint(1, 2))]
-        members, values = Members(*groups), {name: rng.randint(0, 5) for name in names}
-        reached = [value for value in range(6) if members.agree({name for name in names if values[name] >= value})]
-        assert members.reached(values) == max(reached), (groups, values)
 
 
 def test_members_are_sorted_by_number():

@@ -14,7 +14,6 @@ events in the history.
 
 from __future__ import annotations
 
-import logging
 import random
 import threading
 import time
@@ -43,8 +42,6 @@ from rashomon.harness.fault_catalog import ignored_options, make_fault, with_imp
 from rashomon.harness.text import no_effect
 from rashomon.harness.workloads.client_process import Task
 from rashomon.node.registry import UnknownName
-
-_log = logging.getLogger(__name__)
 
 ROLE_SECONDS = 5.0
 """How long a fault whose target is a role, such as `leader`, waits for a replica to report that role."""

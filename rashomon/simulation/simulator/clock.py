@@ -23,7 +23,6 @@ class VirtualClock:
             raise ValueError(f"the rate of a clock must be above 0, not {rate}")
         if hasattr(self, "rate"):
             self.now()  # remember the latest time that the clock may have shown
-        self.offset_seconds = offset_seconds
         self.rate = rate
         # At true time `t`, the clock shows `t * slope + start`.
         self._slope = rate / SECOND

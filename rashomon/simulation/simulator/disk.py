@@ -24,7 +24,6 @@ class VirtualDisk:
     def __init__(self) -> None:
         self.state: DiskState = HEALTHY_DISK
         self.durable: list[bytes] = []
-        self.syncs = 0
         self.compactions = 0
         """How many times the whole journal was replaced."""
         self.dirty = False
@@ -64,7 +63,6 @@ class VirtualDisk:
             why = "no space is left on the disk" if self.state.full else "the disk reports an error"
             raise SyncFailed(f"cannot write the journal ({why})")
         self.write_prefix(1.0)
-        self.syncs += 1
 
     def write_prefix(self, share: float) -> None:
         """Make the first `share` (0 to 1) of the pending records durable, and discard the rest.

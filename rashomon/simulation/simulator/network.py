@@ -260,14 +260,6 @@ class VirtualNetwork:
         for link, packet_faults in changes.items():
             self._set_packet_faults(link, packet_faults)
 
-    def set_delay(self, delay_ms: float, jitter_ms: float) -> None:
-        """Replace `delay_ms` and `jitter_ms` of the settings, for the messages that are sent from now on."""
-        jitter_ns = round(jitter_ms * MILLISECOND)
-        for link, direction in self.requests.items():
-            delay_ns = round((delay_ms + self._settings.distance_ms(link.source, link.target)) * MILLISECOND)
-            direction.set_delay(delay_ns, jitter_ns)
-            self.responses[link].set_delay(delay_ns, jitter_ns)
-
     def lose_messages(self, share: float, *reason: str | int) -> None:
         """Lose the fraction `share` of the messages between replicas, until `stop_baseline_faults` is called.
 

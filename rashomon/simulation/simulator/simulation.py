@@ -70,7 +70,6 @@ class SimulationResult:
     injections: list[PlannedInjection]
     virtual_seconds: float
     """The run's total duration in virtual time, including the setup."""
-    loop_events: int
     seconds: dict[str, float | None]
     """The duration of `setup`, `work` and `recovery`, as in results.json."""
     dropped_faults: Sequence[Step] = ()
@@ -203,7 +202,6 @@ class Simulation(ABC):
             coverage=self._coverage(),
             injections=self.phases.nemesis.plan,
             virtual_seconds=world.loop.now / SECOND,
-            loop_events=world.loop.events,
             seconds={"setup": self.setup_seconds, **self.phases.seconds},
             dropped_faults=() if trace is None else trace.dropped_faults(),
             crash_signature=self.crash_signature(),

@@ -182,14 +182,6 @@ def test_a_filter_drops_single_messages() -> None:
     assert lab["n2"].heard == [("n1", "public")]
 
 
-def test_the_delay_can_change_during_a_run() -> None:
-    lab = Lab()
-    lab.world.network.set_delay(40.0, 0.0)
-    lab.send_write("a")
-    lab.run(200)
-    assert [step["time"] for step in lab.steps("request")] == [40 * MILLISECOND]
-
-
 def test_a_torn_write_may_keep_nothing_or_everything() -> None:
     kept = set()
     for seed in range(12):

@@ -52,7 +52,7 @@ def shortest_cycle(
     best_length, visits = np.inf, 0
     try:
         for start in _starts(unfolded, transactions, called, states, not shape.last_state, through):
-            path, followed = _shortest_from(start, shape.last_state, after, transactions * states, states, best_length)
+            path, followed = _shortest_from(start, shape.last_state, after, transactions * states, best_length)
             visits += followed
             if path:
                 best = path
@@ -105,7 +105,7 @@ def _starts(
 
 
 def _shortest_from(
-    start: int, last_state: int, after: dict[int, list[tuple[int, int]]], end: int, states: int, limit: float
+    start: int, last_state: int, after: dict[int, list[tuple[int, int]]], end: int, limit: float
 ) -> tuple[list[int], int]:
     """Find the shortest cycle through `start` that is shorter than `limit`.
 

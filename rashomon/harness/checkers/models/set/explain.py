@@ -55,7 +55,7 @@ class SetExplainer(ModelExplainer[Model]):
             or _two_that_differ(violation, latest_first)
             or _one_element(violation, latest_first)
             or _skipped(violation, latest_first)
-            or _two_reads(violation, latest_first)
+            or _two_reads(latest_first)
             or any_model.explain(violation)
         )
 
@@ -217,7 +217,7 @@ def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> 
     return None
 
 
-def _two_reads(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
+def _two_reads(latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain two reads that each contain an element that the other read lacks."""
     reads = [operation for operation in latest_first if operation.f == "read"]
     if len(reads) != 2:
