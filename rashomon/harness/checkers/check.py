@@ -458,7 +458,7 @@ def _is_builtin(model: Model | type[Model] | str) -> bool:
 def _lowercase_function_names(record: PairedOperations) -> None:
     """Convert the names of operations to the lowercase spelling of the built-in models, for example `READ` to `read`."""
     known = {f for name in MODELS.paths for f in MODELS[name].functions}
-    operations = [*record.operations, *record.failed]
+    operations = record.with_failed()
     changed = {f for operation in operations if (f := operation.f) not in known and f.lower() in known}
     for operation in operations if changed else ():
         if operation.f in changed:

@@ -53,7 +53,7 @@ def detect_model(
     `likely_model` is the model of the workload that recorded the history. It or its variant is chosen if it fits.
     """
     models: dict[str, type[Model]] = {name: MODELS[name] for name in MODELS.paths}
-    functions = {operation.f for operation in (*record.operations, *record.failed)}
+    functions = {operation.f for operation in record.with_failed()}
     names = [name for name, kind in models.items() if functions <= kind.functions.keys()]
     if not names:
         variants = {name: variant_of(kind, record) for name, kind in models.items()}
@@ -79,7 +79,7 @@ def detect_model(
     known = "; ".join(f"{name}: {', '.join(kind.functions)}" for name, kind in models.items())
     hint = f"({known}): provide your own model with --model package.module:Class"
     all_functions = {f for kind in models.values() for f in kind.functions}
-    foreign = [operation for operation in (*record.operations, *record.failed) if operation.f not in all_functions]
+    foreign = [operation for operation in record.with_failed() if operation.f not in all_functions]
     if foreign:
         first = min(foreign, key=lambda operation: operation.began)
         if first.f == "drain":

@@ -62,7 +62,7 @@ def with_meanings(record: PairedOperations, meanings: Meanings) -> PairedOperati
             raise BadInput(f"--means: {meaning!r} is not a meaning: write TEXT=null or TEXT=fail")
         matching = {
             operation
-            for operation in (*record.operations, *record.failed)
+            for operation in record.with_failed()
             if (meaning == "fail" or operation.f in RETURNS_VALUE) and _matches(operation, pattern)
         }
         if not matching:
@@ -180,9 +180,7 @@ def _unusual_results(record: PairedOperations) -> list[HistoryOperation]:
             else operation.f in UPDATES and operation.result != operation.value and may_be_refusal(operation.result)
         )
     ]
-    changes = (
-        [other for other in (*record.operations, *record.failed) if other.f not in RETURNS_VALUE] if unusual else []
-    )
+    changes = [other for other in record.with_failed() if other.f not in RETURNS_VALUE] if unusual else []
     written = {change.value for change in changes if type(change.value) in (str, int)}
     appended = {change.value for change in changes if change.f == "append" and type(change.value) is str} - {""}
 

@@ -132,6 +132,10 @@ class PairedOperations:
     has_late_values: bool = False
     """Whether some operation was invoked with null, and got its value only in its completion."""
 
+    def with_failed(self) -> list[HistoryOperation]:
+        """Return `operations`, followed by `failed`."""
+        return [*self.operations, *self.failed]
+
 
 def pair_events(  # noqa: C901 (a hot loop, which avoids function calls for each event)
     events: Iterable[Event],

@@ -407,7 +407,7 @@ def read_list(
 def transactions_from(record: PairedOperations, initial: Any = None) -> TransactionHistory:
     """Return the transactions among operations that are already paired, numbered in the order of their invocations."""
     recorder = TransactionCollector()
-    for number, operation in enumerate(sorted([*record.operations, *record.failed], key=attrgetter("began"))):
+    for number, operation in enumerate(sorted(record.with_failed(), key=attrgetter("began"))):
         try:
             recorder.add(structs.replace(operation), number)
         except BadHistory as error:

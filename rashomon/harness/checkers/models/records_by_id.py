@@ -29,7 +29,7 @@ class ReadRecord(NamedTuple):
 
 
 def reads_by_id(record: PairedOperations) -> bool:
-    return any(operation.f == READ_BACK for operation in (*record.operations, *record.failed))
+    return any(operation.f == READ_BACK for operation in record.with_failed())
 
 
 def read_records(record: PairedOperations) -> Iterator[ReadRecord]:

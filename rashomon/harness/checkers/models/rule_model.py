@@ -99,6 +99,6 @@ def describe_missing_specification(model: RuleModel) -> str:
 def operations_by_key(record: PairedOperations) -> dict[str, list[HistoryOperation]]:
     """Return the operations of each key, including the failed ones, in the order of their invocations."""
     by_key = defaultdict(list)
-    for operation in sorted([*record.operations, *record.failed], key=lambda operation: operation.began):
+    for operation in sorted(record.with_failed(), key=lambda operation: operation.began):
         by_key[operation.key].append(operation)
     return by_key

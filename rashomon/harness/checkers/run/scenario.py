@@ -31,7 +31,7 @@ class ScenarioChecker(Checker):
             return CheckResult(self.name, "unknown", "the run has no scenario: remove this checker from the campaign")
         record = pair_events(history)
         by_process: dict[int | str, deque[HistoryOperation]] = defaultdict(deque)
-        for operation in sorted([*record.operations, *record.failed], key=lambda operation: operation.began):
+        for operation in sorted(record.with_failed(), key=lambda operation: operation.began):
             by_process[operation.process].append(operation)
         checked = 0
         for number, expected in enumerate(options.scenario, 1):

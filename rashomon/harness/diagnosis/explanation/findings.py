@@ -125,7 +125,7 @@ class _FindingExplainer:
         self._traffic = traffic
         self._findings = findings
         self._narrate = narrate
-        self._operations = {operation.index: operation for operation in (*record.operations, *record.failed)}
+        self._operations = {operation.index: operation for operation in record.with_failed()}
         self._stores = StoreAccesses(traffic, any(map(proof_messages.overwrites, record.operations)))
 
     @cached_property

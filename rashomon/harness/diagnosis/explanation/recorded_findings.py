@@ -58,7 +58,7 @@ def is_about_a_value(finding: Finding) -> bool:
 class RecordingExplainer:
     def __init__(self, cluster: RecordedCluster, history: Sequence[Event]) -> None:
         paired = pair_events(history)
-        operations = [*paired.operations, *paired.failed]
+        operations = paired.with_failed()
         self._cluster = cluster
         self._operation_by_index: dict[int | None, HistoryOperation] = {
             operation.index: operation for operation in operations

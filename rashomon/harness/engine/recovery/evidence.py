@@ -382,7 +382,7 @@ class VerifiedFinalReads(PatientFinalReads):
 
 def _operations_of(reads: FinalReadRound) -> list[HistoryOperation]:
     record = pair_events(reads.events)
-    return [*record.operations, *record.failed]
+    return record.with_failed()
 
 
 def _keys_with_different_results(history: Sequence[Event]) -> set[str]:

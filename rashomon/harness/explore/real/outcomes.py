@@ -101,7 +101,7 @@ def _with_measurements(
 ) -> RunOutcome:
     """Add what later runs adapt to, and what the summary of the search needs."""
     paired = pair_events(history)
-    operations = [*paired.operations, *paired.failed]
+    operations = paired.with_failed()
     if trial.purpose == "values":
         has_failed = not {CRASHED, NO_PROGRESS}.isdisjoint(result.anomalies)
         return replace(outcome, acceptance=learn_acceptance(operations, has_failed))

@@ -66,7 +66,7 @@ def events_of(record: PairedOperations) -> list[Event]:
 
     An operation that never returned gets an `info` event just before the next operation of its process, or at the end.
     """
-    operations = sorted([*record.operations, *record.failed], key=lambda operation: operation.began)
+    operations = sorted(record.with_failed(), key=lambda operation: operation.began)
     end = max((operation.return_ns or operation.call_ns for operation in operations), default=0)
     next_call: dict[int | str, tuple[float, int]] = {}
     """The position and time of each process's next invocation."""

@@ -93,7 +93,7 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_r
                 operation.result = None
         elif f in RETURNS_VALUE and type(result) is str and _ERROR_OF_READ.fullmatch(result):
             if written is None:
-                written = {text for other in (*record.operations, *record.failed) for text in _strings_in(other.value)}
+                written = {text for other in record.with_failed() for text in _strings_in(other.value)}
                 written.update(_strings_in(initial))
             is_error = not any(text in result for text in written)
         else:
@@ -118,7 +118,7 @@ def interpret_empty_queues(record: PairedOperations) -> None:
     """Give the result null to the dequeues and pops that report an empty container by a failure or by a word."""
     worded = [take for take in record.operations if type(take.result) is str and says_empty(take.f, take.result)]
     if worded:
-        written = {other.value for other in (*record.operations, *record.failed) if type(other.value) is str}
+        written = {other.value for other in record.with_failed() if type(other.value) is str}
         for take in (take for take in worded if take.result not in written):
             _add_note(record, f"result {show(take.result)} = null")
             take.result = None
@@ -133,7 +133,7 @@ def interpret_empty_queues(record: PairedOperations) -> None:
 
 def with_null_results(record: PairedOperations, reads: Collection[HistoryOperation]) -> PairedOperations:
     """Return a history in which some operations have instead returned null. One without a completion returns last."""
-    converted, everything = set(reads), [*record.operations, *record.failed]
+    converted, everything = set(reads), record.with_failed()
     last_position = max(operation.ended or operation.began for operation in everything)
     last_time = max(operation.return_ns or operation.call_ns for operation in everything)
     successes = [

@@ -334,7 +334,7 @@ class Rows:
         self.steps.reject_suspicious_keys()
         record.is_from_rows = True
         record.has_times = record.has_invocations = self.times.has_times
-        operations = [*record.operations, *record.failed]
+        operations = record.with_failed()
         calls = {operation.call_ns for operation in operations}
         start, notes = min(calls), self.notes()
         divisor = unit_divisor(start, max(calls)) if self.times.form == NUMBER and not self._has_units else 1

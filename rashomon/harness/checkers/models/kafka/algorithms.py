@@ -30,7 +30,7 @@ def check_logs(
     model: RuleModel, record: PairedOperations, budget: Budget, final_polls_are_complete: bool
 ) -> CheckResult:
     """Return the verdict on validated operations."""
-    steps = all_steps(budget.checking(sorted([*record.operations, *record.failed], key=lambda call: call.began)))
+    steps = all_steps(budget.checking(sorted(record.with_failed(), key=lambda call: call.began)))
     findings = Findings(model)
     logs = Logs(findings)
     logs.add_sends(budget.checking(steps))

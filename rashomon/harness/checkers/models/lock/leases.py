@@ -90,6 +90,6 @@ class LeasedLock(RuleModel, Lock):
 
 def variant_for(record: PairedOperations) -> LeasedLock | None:
     """Return this variant of the model if any `acquire` in the history states terms."""
-    operations = (*record.operations, *record.failed)
+    operations = record.with_failed()
     has_terms = any(operation.f == "acquire" and states_terms(operation.value) for operation in operations)
     return LeasedLock() if has_terms else None

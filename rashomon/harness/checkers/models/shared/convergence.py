@@ -93,7 +93,7 @@ def split_operations(record: PairedOperations, read: str = "read") -> list[KeyOp
 
 def has_final_marks(record: PairedOperations) -> bool:
     """Return whether any operation of the history is marked as final."""
-    return any(operation.is_final for operation in (*record.operations, *record.failed))
+    return any(operation.is_final for operation in record.with_failed())
 
 
 def _find_final_reads(
