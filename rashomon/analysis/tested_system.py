@@ -19,7 +19,7 @@ from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.systems.compose.format import Project, as_mapping
+from rashomon.harness.systems.compose.format import as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.text import join_names
@@ -82,7 +82,7 @@ def _learn_secrets(search: Search, number: int, secrets: Secrets) -> list[NamedF
 def _directories_of_services(system: ComposeSystem) -> Iterator[NamedFile]:
     """Yield the directories of the project that the services mount or are built from."""
     with suppress(BadInput):
-        project = Project(system.compose_path, system.description.replicas, system.option_variables)
+        project = system.read_project()
         services = [service.keys for service in project.services.values() if service.is_active]
         sources = [mount["source"] for keys in services for mount in keys["volumes"]]
         sources += [as_mapping(keys.get("build")).get("context", "") for keys in services]

@@ -24,7 +24,7 @@ from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
 from rashomon.harness.spec.simulation import SERVER_EMULATION
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.system import EVENTUAL, System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.workload import Workload, WorkloadTraits
@@ -262,7 +262,7 @@ def options_for_search(case: RunSpec) -> dict[str, Any]:
         return {}
     if case.expected_anomalies and RESURRECTED_KEY not in (*case.expected_anomalies, *case.tolerated_anomalies):
         return {}
-    can_delete = make_system(case.system.name, case.system.options, case.machine).can_delete
+    can_delete = system_of(case).can_delete
     return dict(options) if can_delete and can_check_deletes(case) else {}
 
 

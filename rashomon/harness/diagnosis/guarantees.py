@@ -71,7 +71,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.system import EVENTUAL
 from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads import WORKLOADS
@@ -133,7 +133,7 @@ class GuaranteeEvidence:
         self._injections = injections
         self._workload = WORKLOADS[spec.workload.name]
         self._model = check_options(spec).model
-        self._system = make_system(spec.system.name, spec.system.options, spec.machine)
+        self._system = system_of(spec)
         self._promises_current_reads = looks_for_stale_reads(spec)
         self._activity = ActivityReader(self._workload, may_be_stale=not self._promises_current_reads).read(history)
         self.counts = count_run(self._activity, injections, read_roles(statuses, 0, injections), spec.initial_members)

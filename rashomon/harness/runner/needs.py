@@ -32,7 +32,7 @@ class Needs:
                 self.paths.add(client.path.parent)
                 modules.update(_imported_packages(client.path, client.path.parent, set()))
             with suppress(BadInput):
-                project = Project(system.compose_path, system.description.replicas, system.option_variables)
+                project = system.read_project()
                 self.paths.update(
                     path for path in _named_paths(project) if is_users_path(path) and exists_or_raise(path)
                 )

@@ -22,7 +22,6 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.files import is_code
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.compose.format import Project
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
@@ -111,7 +110,7 @@ def _version_line(command: str, directory: Path, variables: Mapping[str, str]) -
 
 def _images(system: ComposeSystem) -> list[str]:
     with suppress(BadInput):
-        services = Project(system.compose_path, system.description.replicas, system.option_variables).services
+        services = system.read_project().services
         images = (services[name].keys.get("image") for name in system.description.replicas)
         return [image for image in dict.fromkeys(images) if image]
     return []

@@ -42,7 +42,7 @@ from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.evidence_summary import CRASH, LEADER, NETWORK, caveats, summarize_evidence
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance, has_missed_chance
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.by_name import system_of
 
 _log = logging.getLogger(__name__)
 
@@ -132,7 +132,7 @@ class RunRecord:
             elif event.get("type") == "ok":
                 successes.append(event["time"])
         spec = self.spec
-        leader_role = make_system(spec.system.name, spec.system.options, spec.machine).leader_role
+        leader_role = system_of(spec).leader_role
         has_limit = any(key == "failover_seconds" for key, _, _ in spec.require.numeric_limits())
         has_leader = leader_role is not None or len(possible_leaders(non_client_events)) == 1
         self.can_fail_over = has_limit or (spec.replicas > 1 and has_leader)
@@ -240,7 +240,7 @@ class RunRecord:
         # The liveness test kills replicas.
         if spec.cluster_kind.simulates_protocol and spec.simulation.liveness_seconds:
             tried |= {CRASH, LEADER}
-        system = make_system(spec.system.name, spec.system.options, spec.machine)
+        system = system_of(spec)
         unsent = describe_unsent_operations(spec, system, self.operations.by_function)
         return summarize_evidence(successes, non_client_events, leader_role, tried, unsent=unsent)
 

@@ -11,6 +11,7 @@ from rashomon.harness.extensions import (
     load_part,
 )
 from rashomon.harness.sources import MAELSTROM, is_description_path
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.system import System
@@ -31,6 +32,11 @@ def make_system(
         system: System = system_class(system_class.Options.model_validate(options or {}))
         return system
     return BuiltinReplicas(name, options, machine, bugs)
+
+
+def system_of(spec: RunSpec) -> System:
+    """Return the system of a run, with its options and its state machine, but without its seeded bugs."""
+    return make_system(spec.system.name, spec.system.options, spec.machine)
 
 
 def _find_class(name: str) -> Any:

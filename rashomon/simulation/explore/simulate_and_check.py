@@ -22,7 +22,7 @@ from rashomon.harness.outcome import SetAside, check_set_aside, settings_of
 from rashomon.harness.run_result import RunGuarantees
 from rashomon.harness.runs.stale_read_chance import has_missed_chance
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.by_name import system_of
 from rashomon.node.registry import declared_traits
 from rashomon.simulation.explore.coverage import Coverage, count_configuration, count_events
 from rashomon.simulation.explore.subject_kinds import subject_kind
@@ -153,7 +153,7 @@ def _guarantees(
     if not has_guarantees(spec):
         return None
     injections = find_injections(simulated.events)
-    leader_role = make_system(spec.system.name, spec.system.options, spec.machine).leader_role
+    leader_role = system_of(spec).leader_role
     missed_stale_reads = has_missed_chance(spec, simulated.events, injections, leader_role)
     return GuaranteeEvidence(spec, simulated.events, injections, missed_stale_reads).summarize(results, is_sound)
 

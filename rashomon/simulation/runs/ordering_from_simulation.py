@@ -22,7 +22,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec, ScenarioStep
 from rashomon.harness.spec.simulation import SERVER_EMULATION
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.yaml_document import explain
 from rashomon.simulation.simulator.run import simulate
 
@@ -57,7 +57,7 @@ def _for_virtual_time(spec: RunSpec) -> RunSpec:
 def _with_order(spec: RunSpec) -> RunSpec:
     assert spec.scenario is not None
     result = simulate(spec, sample_seconds=_SAMPLE_SECONDS)
-    leader_role = make_system(spec.system.name, spec.system.options, spec.machine).leader_role
+    leader_role = system_of(spec).leader_role
     end = spec.duration_seconds
     steps = [
         *_election_steps(result.statuses, leader_role),

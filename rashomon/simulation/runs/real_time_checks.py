@@ -18,7 +18,7 @@ from rashomon.harness.engine.phases import ProgressDisplay, show_phase
 from rashomon.harness.errors import RashomonError, ServersDidNotStart
 from rashomon.harness.history.events import Event, HistoryWriter
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.node.registry import declared_traits
 from rashomon.simulation.simulator.event_loop import SECOND
@@ -44,7 +44,7 @@ def rule_out_failed_servers(spec: RunSpec, error: ServersDidNotStart, interrupt:
     """Check servers that did not start in virtual time: they must not start on a local cluster either."""
     from rashomon.harness.runs.real import create_cluster  # slow to import
 
-    system = make_system(spec.system.name, spec.system.options, spec.machine)
+    system = system_of(spec)
     system.parts = spec.part_by_replica if spec.parts else {}
     try:
         cluster = create_cluster("local", spec.replicas, system)

@@ -16,7 +16,7 @@ from typing import cast
 from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import files_of_system
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.secrets.redact import redact
 
@@ -61,9 +61,7 @@ def _digest_variables(spec: RunSpec) -> dict[str, str]:
     """Return the hash of each inherited variable. Secrets are left out, because a short one can be guessed from its hash."""
     from rashomon.simulation.simulator.servers.environment import inherited_variables  # cannot be imported on Windows
 
-    variables = inherited_variables(
-        cast(ExternalSystem, make_system(spec.system.name, spec.system.options, spec.machine))
-    )
+    variables = inherited_variables(cast(ExternalSystem, system_of(spec)))
     return {
         f"${name}": hashlib.sha256(os.fsencode(redact(f"{name}={value}"))).hexdigest()[:_DIGITS]
         for name, value in sorted(variables.items())

@@ -38,7 +38,7 @@ from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
 from rashomon.harness.history.values import canonical
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.system import EVENTUAL, System
 from rashomon.harness.text import shorten
 from rashomon.harness.workloads.final_readers import FinalReadRound
@@ -347,7 +347,7 @@ class VerifiedFinalReads(PatientFinalReads):
 
     @cached_property
     def _system(self) -> System:
-        return make_system(self._spec.system.name, self._spec.system.options, self._spec.machine)
+        return system_of(self._spec)
 
     @cached_property
     def _stale_seconds(self) -> float:

@@ -20,7 +20,7 @@ from rashomon.harness.files import is_code
 from rashomon.harness.report.run_directory import is_run_directory
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.compose.format import ComposeService, Project, as_list, as_mapping
+from rashomon.harness.systems.compose.format import ComposeService, as_list, as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
@@ -72,7 +72,7 @@ def _of_project(system: ComposeSystem, results: Path) -> Digests:
 
     digests: Digests = {}
     with suppress(BadInput, ClusterError):  # the first run reports what is wrong
-        project = Project(system.compose_path, system.description.replicas, system.option_variables)
+        project = system.read_project()
         services = [service for service in project.services.values() if service.is_active]
         for service in services:
             digests |= _of_service(service, results)

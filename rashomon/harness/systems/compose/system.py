@@ -80,15 +80,19 @@ class ComposeSystem(ExternalSystem):
             )
         return name_by_service[service]
 
+    def read_project(self) -> Project:
+        """Read the Compose project with the system's options. Raises `BadInput` if it is invalid."""
+        return Project(self.compose_path, self.description.replicas, self.option_variables)
+
     @property
     def client_variables(self) -> Mapping[str, str]:
         if self.has_own_client:
-            return password_by_variable(Project(self.compose_path, self.description.replicas, self.option_variables))
+            return password_by_variable(self.read_project())
         return {CLIENT_IMAGE: json.dumps(self.client_image)} if self.client_image else {}
 
     @cached_property
     def _service_variables(self) -> Mapping[str, str]:
-        services = Project(self.compose_path, self.description.replicas, self.option_variables).services
+        services = self.read_project().services
         return dict(ChainMap(*(dict(services[name].environment) for name in self.description.replicas)))
 
     def published_port(self) -> int | None:
@@ -100,7 +104,7 @@ class ComposeSystem(ExternalSystem):
         """Return the services that store data, each with whether it is PostgreSQL, MySQL or MariaDB."""
         services = {name: ComposeService(name, keys) for name, keys in self.preview().services.items()}
         with suppress(BadInput):  # a project also knows the Dockerfiles and the variables
-            project = Project(self.compose_path, self.description.replicas, self.option_variables)
+            project = self.read_project()
             services |= {
                 name: known
                 for name, known in project.services.items()

@@ -21,7 +21,7 @@ from rashomon.harness.engine.watched_triggers import triggered_streams
 from rashomon.harness.errors import RunFailed, ServersDidNotStart
 from rashomon.harness.history.trace import CompactTrace
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.death import error_signature, first_error_of
 from rashomon.harness.systems.system import HARNESS
 from rashomon.harness.workloads.client_process import Task
@@ -79,7 +79,7 @@ class _ServerSimulation(Simulation):
     cluster: ServerCluster
 
     def __init__(self, spec: RunSpec, controls: RunControls, directory: Path | None, cleanup: ExitStack) -> None:
-        system = polled(make_system(spec.system.name, spec.system.options, spec.machine))
+        system = polled(system_of(spec))
         system.parts = spec.part_by_replica if spec.parts else {}
         trace = CompactTrace() if controls.trace or directory is not None else None
         overrides = spec.scenario.messages if spec.scenario else None
