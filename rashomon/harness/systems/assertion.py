@@ -5,19 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict, Field, field_validator
+from pydantic import Field, field_validator
 
 from rashomon.faults.services import ServiceMap
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 
 
-class ServiceCommand(BaseModel):
+class ServiceCommand(DescriptionPart):
     """A command that runs in a service or a replica."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     run: str | list[str]
     service: str = Field(

@@ -7,12 +7,13 @@ import re
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
+from pydantic import BaseModel, Field, field_validator, model_validator
 
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.history.sql_levels import PRIMARY
 from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.command.description import CommandDescription
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, HttpDescription, Ports
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
@@ -37,7 +38,7 @@ PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", "
 ReplicaName = Annotated[str, Field(pattern=r"^n[1-9]\d*$")]
 
 
-class Description(BaseModel):
+class Description(DescriptionPart):
     """A system description is a YAML file that says how to run the replicas of an external system and how clients talk
     to them.
 
@@ -60,8 +61,6 @@ class Description(BaseModel):
     The description is copied into every run directory, with `***` for the passwords and tokens that Rashomon recognizes.
     Keep any others in environment variables.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     description: str = Field(default="", description="One sentence about the system, shown by `rashomon list systems`.")
     version: str = Field(

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict, Field, model_validator
+from pydantic import Field, model_validator
 
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.http.request import HttpRequest, RequestLine
 from rashomon.harness.yaml_document import validation_error
 
 
-class MaintenanceTask(BaseModel):
+class MaintenanceTask(DescriptionPart):
     """An administrative action that must not change the data. It has exactly one of `run`, `request` and `call`."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     run: str | list[str] = Field(
         default="",

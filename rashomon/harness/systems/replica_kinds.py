@@ -9,11 +9,12 @@ import re
 from collections.abc import Mapping
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import AfterValidator, BeforeValidator, Field
 
 from rashomon.faults.cluster import CLIENT, SPARE
 from rashomon.faults.targets import part_problem
 from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.protocol import SERVER
 from rashomon.node.registry import unknown_name
@@ -38,14 +39,12 @@ Scripts = Annotated[str | dict[str, str], BeforeValidator(_check_scripts)]
 """The value of `run`: one shell script, or a script for each program of a replica."""
 
 
-class ReplicaKind(BaseModel):
+class ReplicaKind(DescriptionPart):
     """One kind of replica, in a system whose replicas run different programs.
 
     Scripts get the kind of their replica as `$KIND`, and the replicas of each kind as a variable such as
     `$REPLICAS_broker`.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     run: Scripts = Field(description="The script or scripts that run a replica of this kind, like the top-level `run`.")
     prepare: str = Field(default="", description="Replaces the top-level `prepare` for replicas of this kind.")

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, JsonValue, model_validator
+from pydantic import Field, JsonValue, model_validator
 
 from rashomon.harness.history.response_patterns import ANY, REPLY
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.command_operations import split_command
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.http import creation
@@ -23,10 +24,8 @@ _STARTS_PER_RESTART = 15
 """A client whose sessions keep failing spends at most one part in this many of its time on starting them."""
 
 
-class CommandResponse(BaseModel):
+class CommandResponse(DescriptionPart):
     """A pattern for the response of a command. All keys that are given must match."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     status: str = Field(
         pattern=rf"^(exit \d{{1,3}}|{REPLY})$", description="`exit 0`, `exit 1` and so on, or `reply` in a `session`."
@@ -39,10 +38,8 @@ class CommandResponse(BaseModel):
     text: str = Field(default="", description="A part of the output, such as `not the leader`.")
 
 
-class CommandRequest(BaseModel):
+class CommandRequest(DescriptionPart):
     """A call of a client program, or a line at its prompt."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     request: str = Field(
         pattern=r"\S",
@@ -154,7 +151,7 @@ class CommandOperation(CommandRequest):
         return dict(creation.with_creation(template, create, lists["exists"]))
 
 
-class CommandDescription(BaseModel):
+class CommandDescription(DescriptionPart):
     """Describes the operations of a system as commands of its own client program, so that no client class is needed.
 
     Commands run in the directory of the description, and in the network of the clients. Their changes to files are private, and
@@ -162,8 +159,6 @@ class CommandDescription(BaseModel):
     the options, `{request_id}`, and the replica's `{host}` and `{port}`. `$NAME` is an environment variable,
     and `$$NAME` is that text. After `clients.timeout_seconds`, a command is killed, and its outcome is unknown.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     port: Ports = Field(
         description="The TCP port on which every replica serves clients, or a list with the ports of `n1`, `n2`, and so on. "

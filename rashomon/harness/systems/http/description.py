@@ -9,9 +9,10 @@ from functools import cached_property
 from typing import Annotated, Any, Literal
 from urllib.parse import unquote_plus
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import BeforeValidator, Field
 
 from rashomon.harness.history.functions import DELETE
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
 from rashomon.harness.systems.executables.templates import is_statement, placeholders_in, strings_in
 from rashomon.harness.systems.http import creation
@@ -42,15 +43,13 @@ def _check_ports(port: Any) -> Any:
 Ports = Annotated[int | list[int], BeforeValidator(_check_ports)]
 
 
-class HttpDescription(BaseModel):
+class HttpDescription(DescriptionPart):
     """Describes the operations of a system with an HTTP API, so that no client class is needed.
 
     The outcome of an operation is unknown if its request was sent but gets no response. It is also unknown if the
     status is 300 or higher and is listed in neither `results` nor `not_done`. If the client cannot connect, the
     operation is recorded as failed.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     port: Ports = Field(
         description="The TCP port on which every replica serves HTTP, or a list with the ports of `n1`, `n2`, and so on."

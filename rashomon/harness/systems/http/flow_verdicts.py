@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field, JsonValue, model_validator
+from pydantic import Field, JsonValue, model_validator
 
 from rashomon.harness.history.response_patterns import ANY
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.yaml_document import validation_error
 
 
-class RefusedResponse(BaseModel):
+class RefusedResponse(DescriptionPart):
     """A pattern for HTTP responses, such as a refusal. All keys that are given must match."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     status: int | None = Field(default=None, ge=100, le=599, description="The HTTP status.")
     body: dict[str, str | bool | int | float | None] = Field(
@@ -44,10 +43,8 @@ class OperationResponse(RefusedResponse):
     )
 
 
-class KnownFinding(BaseModel):
+class KnownFinding(DescriptionPart):
     """A finding that is listed, but does not fail the run. Each finding prints the entry that accepts it."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     pairs: list[Annotated[list[str], Field(min_length=1, max_length=2)]] = Field(
         default=[], description="The pairs of actions that race. A single action races with its background work."

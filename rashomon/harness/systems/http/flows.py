@@ -10,6 +10,7 @@ from typing import Annotated, Any, NamedTuple
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
 from rashomon.harness.systems.assertion import ServiceCommand
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.templates import select_or_none
 from rashomon.harness.systems.http.flow_verdicts import KnownFinding
 from rashomon.harness.systems.http.request import HttpRequest, ValueSource, check_saved_names
@@ -118,10 +119,8 @@ class StepPlace(NamedTuple):
     key: str | int
 
 
-class FlowSettings(BaseModel):
+class FlowSettings(DescriptionPart):
     """The keys that a flow and a recording have in common."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     ignore: list[str] = Field(
         default=[],

@@ -6,8 +6,9 @@ import re
 from typing import Any
 from urllib.parse import unquote
 
-from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
+from pydantic import Field, field_validator, model_validator
 
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.http_pages import MAX_PAGES
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.http import creation
@@ -17,10 +18,8 @@ from rashomon.harness.workloads.workload import OperationNeeds
 from rashomon.harness.yaml_document import validation_error
 
 
-class NextPage(BaseModel):
+class NextPage(DescriptionPart):
     """How to find the next page of a list. `executables/http_pages.py` follows it."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     link: str = ""
     header: str = ""

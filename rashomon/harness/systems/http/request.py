@@ -8,8 +8,9 @@ from collections.abc import Iterable
 from pathlib import PurePath
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.http_templates import UploadTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.yaml_document import validation_error
@@ -27,10 +28,8 @@ def _check_headers(headers: dict[str, str]) -> dict[str, str]:
 Headers = Annotated[dict[str, str], AfterValidator(_check_headers)]
 
 
-class ValueSource(BaseModel):
+class ValueSource(DescriptionPart):
     """The place in a response from which `save` takes a value. A string is short for `path`."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     path: str | None = None
     header: str | None = None
@@ -62,10 +61,8 @@ def media_type_of(filename: str) -> str:
     return media_type if media_type and not compression else "application/octet-stream"
 
 
-class Upload(BaseModel):
+class Upload(DescriptionPart):
     """A file of a multipart form. A string is short for `path`."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     path: FilePath | None = Field(default=None, description="The file to send, relative to the description.")
     content: str | None = Field(default=None, description="Text to send instead of a file. It can have placeholders.")
@@ -111,10 +108,8 @@ def _check_request_line(request: str) -> str:
 RequestLine = Annotated[str, AfterValidator(_check_request_line)]
 
 
-class HttpRequest(BaseModel):
+class HttpRequest(DescriptionPart):
     """A template of an HTTP request. `executables/templates.py` fills it in."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     request: RequestLine = Field(
         description="The HTTP method and the path, with an optional query string, such as `GET /kv/{key}`. The path "

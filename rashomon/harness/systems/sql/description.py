@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_validator, model_validator
+from pydantic import BeforeValidator, Field, field_validator, model_validator
 
 from rashomon.harness.database_url import OTHER_SECRET_NAMES, DatabaseUrl, parse_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.sql_levels import SQL_LEVELS
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.system import SystemOptions
 from rashomon.harness.yaml_document import validation_error
 
@@ -27,12 +28,10 @@ def spell_level(setting: Any) -> Any:
     return setting.lower().replace("-", " ").replace("_", " ") if isinstance(setting, str) else setting
 
 
-class SqlDescription(BaseModel):
+class SqlDescription(DescriptionPart):
     """The built-in client for transactions on PostgreSQL, MySQL and compatible databases. `rashomon init --client URL` writes
     this section.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     url: str = Field(
         description="The protocol, user, database and parameters, as in `postgresql://postgres@localhost:5432/postgres`. Each "

@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from itertools import accumulate, groupby
 from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
+from pydantic import AfterValidator, Field, model_validator
 
 from rashomon.harness.spec.run import MAX_REPLICAS
+from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.yaml_document import validation_error
 
 _SHELL_SETTINGS = (
@@ -40,12 +41,10 @@ _PAUSE = re.compile(r"\s*sleep +(\d*\.?\d+)s?\s*(#.*)?")
 RESTART_ADVICE = "say what an operator does, with `after_each_start` or with the key `restart` of a replica's line"
 
 
-class StartLine(BaseModel):
+class StartLine(DescriptionPart):
     """One entry of `start`. An entry with `ports` is a replica. An entry without any ports is a step of the set-up, and may be
     written as a plain string.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     run: str = Field(pattern=r"\S", description="The command, which `bash` runs in the directory of the description.")
     ports: list[Annotated[int, Field(ge=1, le=65535)]] = Field(
@@ -122,10 +121,8 @@ class StartLine(BaseModel):
         return all(command[0] in _SHELL_SETTINGS or all(map(_ASSIGNMENT.match, command)) for command in commands)
 
 
-class FailedRestart(BaseModel):
+class FailedRestart(DescriptionPart):
     """A restart after which an idle cluster did not serve again when `rashomon init` tried it."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
     after: list[Literal["restart", "kill"]] = Field(min_length=1, description="The faults after which it occurs.")
     target: Literal["one", "all"] = Field(
