@@ -104,7 +104,7 @@ class ServiceTimes:
         has_ended: bool,
         replica: str | None,
     ) -> None:
-        is_late = not has_ended or (begin + seconds) * 1e9 >= (fault.healing_at or math.inf)
+        is_late = not has_ended or (begin + seconds) * 1e9 >= fault.healing_or_never
         is_at_target = not is_late and replica in fault.targets
         wait = ServiceGap(seconds, is_late, f"{fault.fault}: {fault.description}", is_at_target)
         self.waits.setdefault((kind_of_injection(fault), operations), []).append(wait)

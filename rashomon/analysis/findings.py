@@ -250,4 +250,4 @@ def _describe_fault(fault: RecordedInjection) -> str:
         action = f"inject `{fault.fault}: {fault.description}`" + (f", aimed at {targets}" if targets else "")
     position = f", {fault.held.position}" if fault.held else ""
     end = f", which ends at {fault.healing_at / 1e9:.1f} s" if fault.healing_at is not None else ""
-    return f"At {fault.began / 1e9:.1f} s, {action}{position}. This is {fault.fault} #{fault.number}{end}."
+    return f"At {fault.began / 1e9:.1f} s, {action}{position}. This is {fault.title}{end}."

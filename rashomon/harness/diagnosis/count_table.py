@@ -32,7 +32,7 @@ def count_run(
     leaders = _signs_of_leadership(activity, Timeline(roles, faults)) if len(members) > 1 else []
     rows = []
     for fault in faults:
-        healing = fault.healing_at or math.inf
+        healing = fault.healing_or_never
         end = starts[bisect_left(starts, healing)]
         rows.append(
             FaultRow(

@@ -76,7 +76,7 @@ class _Outages:
         losses = [fault for fault in self._earlier if any(map(fault.partial_files, self._replicas(fault)))]
         before = [fault for fault in losses if fault.began < self._since]
         sentences = [
-            f"{fault.fault} #{fault.number} left {replica}'s {file.describe(name)}. {file.describe_file_systems()}"
+            f"{fault.title} left {replica}'s {file.describe(name)}. {file.describe_file_systems()}"
             for fault in (*before[-1:], *losses[len(before) :][:1])
             for replica in self._replicas(fault)
             for name, file in fault.partial_files(replica).items()

@@ -51,7 +51,7 @@ class _ChangeTimes:
         return bisect_left(self._acknowledged, time)
 
     def during(self, fault: RecordedInjection) -> list[Change]:
-        end = _end_of(fault)
+        end = fault.healing_or_never
         first = bisect_left(self._by_call, fault.began, key=lambda change: change.called)
         last = bisect_left(self._by_call, end, key=lambda change: change.called)
         return [change for change in self._by_call[first:last] if change.acknowledged < end]
@@ -132,7 +132,7 @@ class Exposure:
 
     def _measure(self, fault: RecordedInjection | None) -> Counts:
         activity = self._activity
-        began, end = (0, self._first_fault) if fault is None else (fault.began, _end_of(fault))
+        began, end = (0, self._first_fault) if fault is None else (fault.began, fault.healing_or_never)
         outage_end = None if fault is None else self._end_of_total_outage(fault)
         exposed_until = end if outage_end is None else outage_end
         remaining = self._writes.before(exposed_until) - self._dequeues.before(end if fault is None else began)
@@ -185,7 +185,7 @@ class Exposure:
         idle = members - {write.replica for write in writes}
         if missed and (behind := idle.intersection(fault.targets) or idle):
             by_name[counts.CAUGHT_UP_READS] = sum(
-                _count_between(times, _end_of(fault), math.inf)
+                _count_between(times, fault.healing_or_never, math.inf)
                 for source, times in self._activity.times_by_source.items()
                 if source.replica in behind and (not source.kind.is_write or source.kind.name == counts.DEQUEUE)
             )
@@ -199,10 +199,10 @@ class Exposure:
         if kind_of_injection(fault) == DISK:
             traits = recorded_fault_traits(fault.acted_as)
             by_name[counts.DISK_ERRORS] = int(not traits.intercepts_disk_calls or traits.category != DISK)
-            later = (restart for restart in self._restarts if _end_of(restart) > fault.began)
+            later = (restart for restart in self._restarts if restart.healing_or_never > fault.began)
             by_name[counts.RESTARTS_FROM_DISK] = int(_restarted_by_any(later).issuperset(fault.targets))
         if not self._spec.cluster_kind.is_simulated:
-            earlier = (restart for restart in self._restarts if _end_of(restart) <= fault.began)
+            earlier = (restart for restart in self._restarts if restart.healing_or_never <= fault.began)
             by_name[counts.EARLIER_RESTARTS] = len(_restarted_by_any(earlier).intersection(fault.targets))
             states = [file.state for replica in fault.targets for file in fault.partial_files(replica).values()]
             by_name |= {
@@ -221,8 +221,8 @@ class Exposure:
         if kind_of_injection(fault) not in kinds:
             return None
         kills = [other for other in self._verified if kind_of_injection(other) in kinds and _overlap(other, fault)]
-        for time in sorted((min(_end_of(kill), _end_of(fault)) for kill in kills), reverse=True):
-            down = {target for kill in kills if kill.began < time <= _end_of(kill) for target in kill.targets}
+        for time in sorted((min(kill.healing_or_never, fault.healing_or_never) for kill in kills), reverse=True):
+            down = {target for kill in kills if kill.began < time <= kill.healing_or_never for target in kill.targets}
             if any(down.issuperset(group) for group in self._groups):
                 return time
         return None
@@ -254,12 +254,8 @@ def _exits_of(fault: RecordedInjection) -> list[bool]:
     return [row.get("exit_code") is None or row["exit_code"] in clean_exit_codes(row["signal"]) for row in stops]
 
 
-def _end_of(fault: RecordedInjection) -> float:
-    return math.inf if fault.healing_at is None else fault.healing_at
-
-
 def _overlap(first: RecordedInjection, second: RecordedInjection) -> bool:
-    return first.began < _end_of(second) and second.began < _end_of(first)
+    return first.began < second.healing_or_never and second.began < first.healing_or_never
 
 
 def _separates_servers(fault: RecordedInjection) -> bool:
@@ -285,6 +281,6 @@ def _restarted_by_any(faults: Iterable[RecordedInjection]) -> set[str]:
 def _may_repair(restart: RecordedInjection, fault: RecordedInjection) -> bool:
     """Return whether a restart ended after a fault. Faults of one kind that are healed together are a single outage."""
     is_same_kind = kind_of_injection(restart) == kind_of_injection(fault)
-    if is_same_kind and _end_of(restart) <= (fault.ended or math.inf):
+    if is_same_kind and restart.healing_or_never <= fault.ended_or_never:
         return False
-    return (restart.ended or math.inf) >= _end_of(fault)
+    return restart.ended_or_never >= fault.healing_or_never

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -71,6 +70,6 @@ def faults_behind(injections: Sequence[RecordedInjection], first_ns: float, last
     These are the faults that were active then, or had just been healed. If there are none, they are the last faults before.
     """
     begun = [fault for fault in injections if fault.begun_at <= last_ns and not fault.had_no_effect]
-    ends = [fault.ended or math.inf for fault in begun]
+    ends = [fault.ended_or_never for fault in begun]
     since_ns = min(first_ns, max(ends, default=0)) - AFTEREFFECT_NS
     return [fault for fault, end in zip(begun, ends, strict=True) if end >= since_ns]

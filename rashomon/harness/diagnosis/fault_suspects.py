@@ -49,7 +49,7 @@ class FaultSuspects:
         if _not_over_by(failovers, seen_ns) and (cause == TOO_FEW_COPIES or not self._has_other_loss(faults)):
             # (n1 is cut off)   n1: write 1   (the partition ends)   (kill)   final read -> null
             # The change may have been rolled back, and no replica has shown that it still existed at a later fault.
-            healed_ns = max(fault.ended or math.inf for fault in failovers)
+            healed_ns = max(fault.ended_or_never for fault in failovers)
             return [fault for fault in faults if fault.begun_at <= healed_ns]
         # write 1   (pause)   read -> 1   (kill)   final read -> null       only the kill remains
         # A restart of some replicas can destroy their copies while the others still serve the change.
@@ -97,7 +97,7 @@ def _settled_ns(change: HistoryOperation) -> float:
 
 
 def _not_over_by(faults: Faults, time_ns: float) -> Faults:
-    return [fault for fault in faults if time_ns <= (fault.ended or math.inf) + AFTEREFFECT_NS]
+    return [fault for fault in faults if time_ns <= fault.ended_or_never + AFTEREFFECT_NS]
 
 
 def _keeps_state(fault: RecordedInjection) -> bool:

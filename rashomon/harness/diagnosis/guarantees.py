@@ -317,7 +317,7 @@ class GuaranteeEvidence:
         """Return the first fault after which a replica served nothing, preferably one that hit it."""
         last_ns = self._activity.last_success(replica)
         possible = faults_behind(self._injections, 0, math.inf)
-        later = [fault for fault in possible if (fault.ended or math.inf) >= last_ns] or possible[-1:]
+        later = [fault for fault in possible if fault.ended_or_never >= last_ns] or possible[-1:]
         return ([fault for fault in later if replica in fault.replicas] or later)[:1]
 
     def _measured_staleness(self) -> dict[str, GuaranteeTest]:

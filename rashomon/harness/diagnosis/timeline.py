@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple
 
@@ -137,7 +136,7 @@ class Timeline:
         replicas = {role.replica for role in self.roles}
         for fault in self._faults:
             traits = recorded_fault_traits(fault.fault)
-            ended_ns = fault.ended or math.inf
+            ended_ns = fault.ended_or_never
             if not (traits.outage_phrase and fault.began <= first_ns and last_ns <= ended_ns):
                 continue
             if traits.target_state == "paused" and replica in fault.targets:
@@ -180,7 +179,7 @@ class Timeline:
 
     def _find_stops(self) -> list[Stop]:
         stops = [
-            Stop(replica, fault.began, _verb(fault), math.inf if fault.healing_at is None else fault.healing_at)
+            Stop(replica, fault.began, _verb(fault), fault.healing_or_never)
             for fault in self._faults
             if recorded_fault_traits(fault.fault).target_state == "down"
             for replica in fault.targets

@@ -137,6 +137,21 @@ class RecordedInjection:
         return self.healing_at if self.healed_at is None else self.healed_at
 
     @property
+    def healing_or_never(self) -> float:
+        """`healing_at`, or infinity if the healing never began."""
+        return self.healing_at or math.inf
+
+    @property
+    def ended_or_never(self) -> float:
+        """`ended`, or infinity if the healing never began."""
+        return self.ended or math.inf
+
+    @property
+    def title(self) -> str:
+        """The name of the injection in a sentence, such as `kill #2`."""
+        return f"{self.fault} #{self.number}"
+
+    @property
     def is_power_loss(self) -> bool:
         return self.description.endswith(_POWER_FAILS)
 

@@ -6,7 +6,6 @@ changed key is then sent to the other side before the healing. The read need not
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -40,7 +39,7 @@ def has_missed_chance(
         return False
     only_role = leader_role if spec.clients.mode == "leader" else None
     cuts = [
-        _Cut(injection.began, injection.healing_at or math.inf, other_sides(injection, spec.replica_names, only_role))
+        _Cut(injection.began, injection.healing_or_never, other_sides(injection, spec.replica_names, only_role))
         for injection in injections
         if injection.proof == "verified" and separates_replicas(injection.fault)
     ]

@@ -194,7 +194,7 @@ def takeover(fault: RecordedInjection, calls: Sequence[ClientCall], statuses: It
 
         n1 (leader) is cut off;  n2 acknowledges a write;  n1 is still the only replica that reports `leader`
     """
-    until = fault.healing_at or math.inf
+    until = fault.healing_or_never
     holders = {
         status["replica"]
         for status in statuses
@@ -302,4 +302,4 @@ def describe_fault(fault: RecordedInjection) -> str:
     targets = (
         fault.targets_with_roles if len(fault.targets) <= _MAX_TARGETS_LISTED else f"{len(fault.targets)} replicas"
     )
-    return f"{fault.fault} #{fault.number}" + (f" of {targets}" if targets else "")
+    return fault.title + (f" of {targets}" if targets else "")

@@ -79,7 +79,7 @@ def _ineffective_fault(injections: Sequence[RecordedInjection]) -> str:
         is_miss = attempt.proof in ("ineffective", "failed") and attempt.fault not in effective
         if is_miss and not _is_masked(attempt.begun_at, attempt.ended or attempt.began, injections):
             return (
-                f"{attempt.fault} never took effect, and no other fault explains that ({_title(attempt)}: "
+                f"{attempt.fault} never took effect, and no other fault explains that ({attempt.title}: "
                 f"{attempt.detail}): correct its options, make the run longer, or remove it"
             )
     return ""
@@ -129,15 +129,15 @@ def describe_failed_healings(injections: Sequence[RecordedInjection]) -> str:
     more = f" (and {len(unhealed) - 1} more)" if len(unhealed) > 1 else ""
     rows = [row for row in first.healing_measurements if row.get("as_expected") is False]
     if not rows or not all({"replica", "state", "answers"} <= row.keys() for row in rows):
-        return f"healing {_title(first)} failed{more}: {first.healing_detail or 'it was still in effect'}"
+        return f"healing {first.title} failed{more}: {first.healing_detail or 'it was still in effect'}"
     states = ", ".join(
         f"{row['replica']} was {'running but did not respond' if row['state'] == 'up' else row['state']}"
         for row in rows
     )
-    active = [_title(other) for other in injections if _outlasts_healing(other, first)]
+    active = [other.title for other in injections if _outlasts_healing(other, first)]
     if active and all(row["state"] == "up" for row in rows):  # a replica may wait for its peers before it listens
-        return f"healing {_title(first)} was not confirmed{more}: {states}, during {' and '.join(active)}"
-    return f"healing {_title(first)} failed{more}: {states}; see the logs"
+        return f"healing {first.title} was not confirmed{more}: {states}, during {' and '.join(active)}"
+    return f"healing {first.title} failed{more}: {states}; see the logs"
 
 
 def _outlasts_healing(other: RecordedInjection, healed: RecordedInjection) -> bool:
@@ -158,7 +158,7 @@ def _verdict(injections: Sequence[RecordedInjection], faults_expected: bool) -> 
     verified = counts["verified"]
     if not verified:
         first = next((injection for injection in injections if injection.detail), injections[0])
-        reason = f" ({_title(first)}: {first.detail})" if first.detail else ""
+        reason = f" ({first.title}: {first.detail})" if first.detail else ""
         if counts["failed"] == len(injections):  # a failed injection may still have had a part of its effect
             return "unknown", f"no fault was fully injected{reason}"
         if any(injection.had_effect for injection in injections):
@@ -168,10 +168,6 @@ def _verdict(injections: Sequence[RecordedInjection], faults_expected: bool) -> 
         return "valid", "the fault is verified" if verified == 1 else f"all {verified} faults are verified"
     others = ", ".join(f"{counts[proof]} {proof}" for proof in _PROOFS[1:] if counts[proof])
     return "valid", f"{verified} of {len(injections)} faults are verified ({others})"
-
-
-def _title(injection: RecordedInjection) -> str:
-    return f"{injection.fault} #{injection.number}"
 
 
 def _is_unhealed(injection: RecordedInjection) -> bool:

@@ -63,7 +63,7 @@ def mark_effects_of_losses(results: Sequence[CheckResult], history: Sequence[Eve
     suspects = [finding for finding in findings if finding.anomaly in cause_by_anomaly and _is_builtin_proof(finding)]
     if not suspects:
         return list(results)
-    spans: list[_Span] = [(fault.begun_at, fault.ended or math.inf) for fault in find_injections(history)]
+    spans: list[_Span] = [(fault.begun_at, fault.ended_or_never) for fault in find_injections(history)]
     spans = spans or [_span(loss.operations) for loss in losses if _is_builtin_proof(loss)]
     keys = {key for finding in suspects for operation in finding.operations for key in _accesses(operation)}
     accesses_by_key = _accesses_in(history, keys)

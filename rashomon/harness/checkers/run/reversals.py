@@ -69,8 +69,7 @@ class ForwardingDoubt:
 
     def _is_disturbed(self, first_ns: float, last_ns: float) -> bool:
         return any(
-            fault.begun_at <= last_ns and first_ns <= (fault.ended or math.inf) + AFTEREFFECT_NS
-            for fault in self._faults
+            fault.begun_at <= last_ns and first_ns <= fault.ended_or_never + AFTEREFFECT_NS for fault in self._faults
         )
 
     def _has_alternating_reads(self, history: Sequence[Event]) -> bool:

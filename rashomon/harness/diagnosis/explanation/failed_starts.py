@@ -133,7 +133,7 @@ def _explain(
     replica: str, fault: RecordedInjection, error: str, faults: Sequence[RecordedInjection], history: Iterable[Event]
 ) -> MessageExplanation:
     facts = [fault.held.describe_as_last()] if fault.held else []
-    event = "a crash" if fault.held else f"{fault.fault} #{fault.number}"
+    event = "a crash" if fault.held else fault.title
     cause = f"{replica} could not start again after {event}{' with a power loss' if fault.is_power_loss else ''}"
     effect = ""
     if any(_names(error, name) for name in fault.partial_files(replica)):

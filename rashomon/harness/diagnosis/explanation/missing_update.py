@@ -136,7 +136,7 @@ class MissingUpdate:
         summary = f"{self.node} {verb} only at {seconds(late.arrival_ns)}"
         if fault := self.hindrance():
             has_ended = fault.healing_at is not None and fault.healing_at <= late.arrival_ns
-            summary += f", {'after' if has_ended else 'during'} {fault.fault} #{fault.number}"
+            summary += f", {'after' if has_ended else 'during'} {fault.title}"
         return TracedCause(f"{summary}.", [late, *_route_to(late.source, receipts)])
 
     def _first_receipts(self, messages: Iterable[SentMessage]) -> dict[str, SentMessage]:
@@ -191,7 +191,7 @@ class MissingUpdate:
             return TracedCause(self._describe_attempts(direct, ""), messages)
         if not self.traffic.shows_every_send:
             fault = self.hindrance()
-            return TracedCause(f"it was written during {fault.fault} #{fault.number}" if fault else "", messages)
+            return TracedCause(f"it was written during {fault.title}" if fault else "", messages)
         if failed:
             attempts = self._describe_attempts(failed, f" to {_names(message.target for message in failed)}")
             return TracedCause(f"nobody sent it to {self.node}; {attempts}", messages)

@@ -52,7 +52,7 @@ def _unless_rolled_back(path: WritePath, restart: FoundCause) -> FoundCause:
     # (n1 is cut off)   n1: write 1   (the partition ends)   (all restart)   final read -> null
     timeline = path.run.timeline
     partitions = cutting_off(path.value.traffic.faults, path.origin, path.peers, path.origin_ns, path.proved_ns)
-    healed_ns = min((fault.healing_at or math.inf for fault in partitions), default=math.inf)
+    healed_ns = min((fault.healing_or_never for fault in partitions), default=math.inf)
     stops = [
         stop for node in path.since_by_holder if (stop := timeline.restart(node, path.origin_ns, path.read_end_ns))
     ]
@@ -164,7 +164,7 @@ def never_repaired(path: WritePath) -> FoundCause | None:
     if not (path.read.is_final and path.is_source_known and path.lacks(path.source, path.read_end_ns)):
         return None
     fault = path.update(path.source).hindrance()
-    when = f", even after {fault.fault} #{fault.number} had ended" if fault else ""
+    when = f", even after {fault.title} had ended" if fault else ""
     return FoundCause(f"the write never reached {path.source}{when}")
 
 
@@ -351,7 +351,7 @@ def missing_after_receipt(path: WritePath) -> FoundCause | None:
         return FoundCause(phrase, path.describe_stops(others), kind=RESTART)
     pause = timeline.pause(source, holders[source], holders[source])
     if pause and not path.is_lost and source != path.origin and read_ns <= (pause.ended or read_ns) + JUST_RESUMED_NS:
-        line = f"{source} was paused when the write arrived ({pause.fault} #{pause.number}), and may not have read it."
+        line = f"{source} was paused when the write arrived ({pause.title}), and may not have read it."
         return FoundCause(f"{source} answered from its own copy after it was paused", line)
     if cause := _between_leaders(path, holders[source]) or _older_arrived_later(path):
         return cause

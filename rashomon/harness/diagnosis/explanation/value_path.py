@@ -107,7 +107,7 @@ def _describe_disks(path: WritePath) -> str:
     """Name the nodes that got the write while their disks were failing, and restarted afterwards."""
     timeline = path.run.timeline
     fault_by_node = {
-        node: f"{fault.fault} #{fault.number}"
+        node: fault.title
         for node, since_ns in path.holders(path.read_end_ns).items()
         if node in path.keepers(path.read_end_ns)
         if timeline.restart(node, since_ns, path.read_end_ns) and (fault := timeline.disk_failure(node, since_ns))
