@@ -16,9 +16,10 @@ from collections.abc import Callable, Generator, Iterator
 from operator import itemgetter
 from typing import TypeAlias
 
-from rashomon.harness.linux import SECOND, x86_64
+from rashomon.harness.linux import SECOND, int32, x86_64
 from rashomon.harness.linux.tracing import BadAddress
 from rashomon.simulation.node_processes.process import VirtualTimeUnavailable
+from rashomon.simulation.virtual_time.descriptors import DescriptorCopy
 from rashomon.simulation.virtual_time.host import CallFailed as CallFailed
 from rashomon.simulation.virtual_time.host import ProgramHost
 from rashomon.simulation.virtual_time.program import TracedProgram
@@ -58,6 +59,10 @@ class SystemCall:
         """The machine of a server. Only the handlers in `server/` may use it."""
         assert self.program.host is not None
         return self.program.host
+
+    def descriptor(self, index: int) -> DescriptorCopy | None:
+        """Return the copy of the descriptor that is the argument at `index`, or None if that is not open."""
+        return self.process.descriptors.get(int32(self.arguments[index]))
 
     def execute(self, *arguments: int, number: int | None = None) -> int:
         """Run the call in the kernel, with its first arguments or its number replaced, and return the result.

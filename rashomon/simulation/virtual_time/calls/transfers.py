@@ -108,7 +108,7 @@ def _reject_outside_fifo(call: SystemCall, file: DescriptorCopy) -> None:
 
 
 def read(call: SystemCall) -> int | WaitingResult | None:
-    file = call.process.descriptors.get(int32(call.arguments[0]))
+    file = call.descriptor(0)
     if file is None or file.kind is OpenFileKind.STORAGE:
         return None
     if call.number in _SOCKET_READS and file.kind is not OpenFileKind.SOCKET:
@@ -180,7 +180,7 @@ def unfinished(call: SystemCall, end: WaitEnd, deadline: ClockDeadline | None) -
 
 
 def write(call: SystemCall) -> int | WaitingResult | None:
-    file = call.process.descriptors.get(int32(call.arguments[0]))
+    file = call.descriptor(0)
     if file is None or file.kind in (OpenFileKind.STORAGE, OpenFileKind.RANDOM):
         return None
     call.thread.polls_since_progress = 0

@@ -13,7 +13,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from rashomon.harness.linux import int32
 from rashomon.harness.linux.seccomp import ArgumentTest
 from rashomon.simulation.virtual_time.calls import transfers
 from rashomon.simulation.virtual_time.calls.call import SystemCall, WaitingResult
@@ -80,7 +79,7 @@ def is_netlink(call: SystemCall) -> bool:
     """Return whether the call's first argument stands in for a netlink socket."""
     if not call.program.netlink_ends:
         return False
-    file = call.process.descriptors.get(int32(call.arguments[0]))
+    file = call.descriptor(0)
     return file is not None and file.identity in call.program.netlink_ends
 
 
@@ -90,7 +89,7 @@ def own_address(call: SystemCall) -> bytes:
 
 def send(call: SystemCall) -> int:
     """Respond to a request. Only lists of links, addresses and routes can be requested."""
-    file, request = call.process.descriptors.get(int32(call.arguments[0])), b"".join(transfers.chunks(call))
+    file, request = call.descriptor(0), b"".join(transfers.chunks(call))
     if file is None or len(request) < _HEADER.size:
         return -errno.EINVAL
     _, kind, flags, sequence, _ = _HEADER.unpack_from(request)
@@ -132,7 +131,7 @@ def _attributes(values_by_type: dict[int, bytes]) -> bytes:
 
 
 def receive(call: SystemCall) -> WaitingResult:
-    file = call.process.descriptors.get(int32(call.arguments[0]))
+    file = call.descriptor(0)
     assert file is not None
     result = yield from transfers.read_when_ready(call, file)
     if result is not None or not transfers.is_readable(call):

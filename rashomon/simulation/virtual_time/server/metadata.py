@@ -119,7 +119,7 @@ def change_attributes(call: SystemCall) -> int | None:
         names_directory = call.number != Syscall.FUTIMESAT and call.arguments[3] & AT_EMPTY_PATH
         directory = os.path.realpath(paths.path_for_tracer(call, b""))
         return 0 if names_directory and call.host.files.overlay.is_real(directory) else None
-    file = call.process.descriptors.get(int32(call.arguments[0]))
+    file = call.descriptor(0)
     is_real = file is not None and call.host.files.overlay.is_real(file.path) and os.fstat(file.descriptor).st_nlink
     return 0 if is_real else None
 

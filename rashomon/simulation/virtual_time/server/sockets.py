@@ -58,7 +58,7 @@ _TCP_CLOSE = 7
 
 def find_socket(call: SystemCall) -> tuple[DescriptorCopy, NetworkSocket] | None:
     """Return the network socket in the call's first argument, or None if that is another kind of descriptor."""
-    file = call.process.descriptors.get(int32(call.arguments[0]))
+    file = call.descriptor(0)
     if file is None or file.kind is not OpenFileKind.SOCKET:
         return None
     sock = call.host.network.sockets.get(file.identity)
@@ -210,7 +210,7 @@ def _await_connection(call: SystemCall, file: DescriptorCopy, sock: NetworkSocke
 
 def _is_still_open(call: SystemCall, file: DescriptorCopy) -> bool:
     """Return whether the call's descriptor has stayed open while its thread was parked."""
-    return call.process.descriptors.get(int32(call.arguments[0])) is file
+    return call.descriptor(0) is file
 
 
 def _take_error(file: DescriptorCopy, sock: NetworkSocket) -> int:

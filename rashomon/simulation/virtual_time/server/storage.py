@@ -35,7 +35,7 @@ _POSITIONED = (Syscall.PWRITE64, Syscall.PWRITEV, Syscall.PWRITEV2)
 
 def _write(call: SystemCall) -> int | WaitingResult | None:
     """Handle all calls that write to the descriptor in their first argument."""
-    if (file := call.process.descriptors.get(int32(call.arguments[0]))) is None:
+    if (file := call.descriptor(0)) is None:
         return None
     if file.kind is OpenFileKind.STORAGE:
         return _write_file(call, file)
@@ -73,7 +73,7 @@ def _write_file(call: SystemCall, file: DescriptorCopy) -> int | WaitingResult |
 
 def _resize(call: SystemCall) -> int | None:
     """Handle ftruncate and fallocate."""
-    file = call.process.descriptors.get(int32(call.arguments[0]))
+    file = call.descriptor(0)
     if file is None or file.kind is not OpenFileKind.STORAGE:
         return None
     note_change(call, file)
@@ -101,7 +101,7 @@ def _await_sync(
 
 
 def _sync(call: SystemCall) -> int | WaitingResult | None:
-    file = call.process.descriptors.get(int32(call.arguments[0]))
+    file = call.descriptor(0)
     if file is None or file.kind is not OpenFileKind.STORAGE:
         return None  # the kernel reports the error
     disk = disk_of(call, file)

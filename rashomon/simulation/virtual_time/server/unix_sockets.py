@@ -111,7 +111,7 @@ def write(call: SystemCall) -> int | WaitingResult | None:
 
 def name(call: SystemCall) -> int | None:
     """Handle getsockname and getpeername, with the name that the program has used."""
-    file = call.process.descriptors.get(int32(call.arguments[0]))
+    file = call.descriptor(0)
     if file is None or file.kind is not OpenFileKind.SOCKET:
         return None
     if interfaces.is_netlink(call):
