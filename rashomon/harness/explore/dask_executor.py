@@ -51,6 +51,7 @@ from rashomon.harness.explore.executor import (
     RemoteExecutor,
     WorkersLost,
     describe_error,
+    is_call_timeout,
 )
 from rashomon.harness.explore.worker_processes import WorkerProcesses
 from rashomon.harness.files import PACKAGE_DIRECTORY
@@ -458,9 +459,7 @@ def _result(future: Future[Any]) -> tuple[Any, BaseException | None]:
     if error is None:
         return future.result(), None
     # A traceback does not survive pickling, so other exceptions are sent as formatted text.
-    can_send_as_is = isinstance(error, ProcessExpired | RashomonError) or (
-        isinstance(error, TimeoutError) and error.__cause__ is None
-    )
+    can_send_as_is = isinstance(error, ProcessExpired | RashomonError) or is_call_timeout(error)
     return None, error if can_send_as_is else RemoteCallFailed(describe_error(error))
 
 

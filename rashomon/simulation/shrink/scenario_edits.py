@@ -107,7 +107,7 @@ def clip_faults(spec: RunSpec) -> RunSpec:
 
 def processes_in_order(scenario: ScenarioSpec) -> list[int]:
     """Return the numbers of all client processes, ordered by the time of their first operation."""
-    operations = sorted(scenario.operations, key=lambda operation: operation.at_seconds)
+    operations = scenario.operations_by_time()
     return list(dict.fromkeys(operation.process for operation in operations))
 
 

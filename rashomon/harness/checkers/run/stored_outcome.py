@@ -40,8 +40,7 @@ def describe_lost_operations(directory: Path, events: Iterable[Event]) -> str:
     stored = _stored_results(directory).get("operations")
     counts = [stored.get(outcome) for outcome in ("ok", "fail", "info")] if isinstance(stored, dict) else []
     recorded = sum(count for count in counts if isinstance(count, int))
-    found = count_operations(events)
-    if (left := found.ok + found.fail + found.info) >= recorded:
+    if (left := count_operations(events).total) >= recorded:
         return ""
     return f"history.jsonl has only {left:,} of the {recorded:,} operations that the run recorded"
 

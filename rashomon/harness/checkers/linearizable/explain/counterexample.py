@@ -22,11 +22,11 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
-from rashomon.harness.checkers.linearizable.explain.prefixes import prefix_until, return_of, unfinished
+from rashomon.harness.checkers.linearizable.explain.prefixes import prefix_until, return_of
 from rashomon.harness.checkers.linearizable.explain.proof import Proof, prove
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, with_unknown_outcome
 
 _MAX_UNSPLIT_OPERATIONS = 200
 """A history with at most this many operations is searched as a whole. Longer histories are searched in parts."""
@@ -151,7 +151,7 @@ class _ViolationSearch:
                     part, result, failing = self._first_violation(part, result, explained)
                     proof = None
         if failing.index in self.recorded:
-            self.weakened[failing.index] = None if failing.ended is None else unfinished(failing)
+            self.weakened[failing.index] = None if failing.ended is None else with_unknown_outcome(failing)
             return None
         proof = proof or prove(part, result, failing, self.recorded, self.model, self.budget)
         shown, core, writers = map(self._originals, (proof.shown, proof.core, proof.all_writers))

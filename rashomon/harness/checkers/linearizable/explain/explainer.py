@@ -18,13 +18,12 @@ from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import ModelType
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.core import Core, find_core
-from rashomon.harness.checkers.linearizable.explain.prefixes import unfinished
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.scheduler import KeyPartition
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import load_part, traits_of
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes, with_unknown_outcome
 from rashomon.harness.history.values import canonical
 
 MAX_SMALL_PROOF = 5
@@ -204,7 +203,7 @@ class ModelExplainer(Generic[ModelType]):
 
         `after_end` is an unused event position after the end of the history.
         """
-        return unfinished(failing)
+        return with_unknown_outcome(failing)
 
     def model_after_violation(self) -> Model:
         """Return the model against which the rest of the history is checked after a violation."""

@@ -6,10 +6,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from msgspec.structs import replace
-
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of, with_unknown_outcome
 
 
 def prefix_until(operations: Sequence[HistoryOperation], end: int, model: Model) -> list[HistoryOperation]:
@@ -18,15 +16,11 @@ def prefix_until(operations: Sequence[HistoryOperation], end: int, model: Model)
     Read-only operations with an unknown outcome are omitted.
     """
     known = [
-        operation if end_of(operation) < end or operation.ended is None else unfinished(operation)
+        operation if end_of(operation) < end or operation.ended is None else with_unknown_outcome(operation)
         for operation in operations
         if operation.began < end
     ]
     return [operation for operation in known if operation.type == "ok" or not model.pure(operation)]
-
-
-def unfinished(operation: HistoryOperation) -> HistoryOperation:
-    return replace(operation, type="info", result=None, return_ns=None, ended=None)
 
 
 def return_of(operation: HistoryOperation) -> int:

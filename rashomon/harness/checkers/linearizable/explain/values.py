@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer, explainer_of
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical
 
 _READ_ALL = ("read", "list")
@@ -140,7 +140,7 @@ def _writer(
     candidates = [
         operation for operation in history if operation is not observer and value in explainer.values_written(operation)
     ]
-    before = [operation for operation in candidates if operation.ended is not None and operation.ended < observer.began]
+    before = [operation for operation in candidates if precedes(operation, observer)]
     if before:
         return max(before, key=lambda operation: operation.ended or 0)
     during = [operation for operation in candidates if observer.ended is None or operation.began < observer.ended]

@@ -17,7 +17,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.missing_value impo
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.revisions.fast import claim, written
-from rashomon.harness.checkers.models.revisions.model import Revisions, is_change, revision_of
+from rashomon.harness.checkers.models.revisions.model import Revisions, is_change, is_in_range, revision_of
 from rashomon.harness.checkers.models.shared.wording import (
     during,
     fact,
@@ -277,7 +277,7 @@ def _keys(operation: HistoryOperation) -> Sequence[str]:
 def _is_about(operation: HistoryOperation, key: str) -> bool:
     """Return whether the operation addresses the key, directly or as part of its range."""
     if operation.f == "range":
-        return operation.key <= key and (operation.value is None or key < operation.value)
+        return is_in_range(key, operation)
     return operation.key == key
 
 

@@ -25,7 +25,7 @@ from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any
 from rashomon.harness.checkers.models.kv.merged_states import StateAbstraction, with_values_read
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of, with_unknown_outcome
 from rashomon.harness.history.values import canonical
 
 _INITIAL_WIDTH = 32
@@ -79,7 +79,7 @@ def _operations_since(
             if operation.began < cut or end_of(operation) > end_of(failing):
                 if model.pure(operation):
                     continue
-                operation = replace(operation, type="info", result=None, return_ns=None, ended=None)
+                operation = with_unknown_outcome(operation)
             last.append(operation)
     return last
 

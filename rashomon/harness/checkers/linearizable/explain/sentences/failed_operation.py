@@ -9,14 +9,12 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
-from msgspec.structs import replace
-
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
 from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_of
 from rashomon.harness.checkers.text.describe import doubt_failures, what
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, with_unknown_outcome
 
 _EXPLAINED_ALREADY = ("value from nowhere", "value from the future", "failed write seen")
 _COUNTING_ANOMALIES = ("no such place", "no such sum", "counter too high")
@@ -78,7 +76,7 @@ def find_explaining(violation: Violation, operations: Sequence[HistoryOperation]
 
 def _is_violation_with(violation: Violation, failed: Sequence[HistoryOperation]) -> bool | None:
     """Return whether the core stays contradictory if the `failed` operations may have taken effect, or None if undecided."""
-    possible = [replace(operation, type="info", result=None, return_ns=None, ended=None) for operation in failed]
+    possible = [with_unknown_outcome(operation) for operation in failed]
     history = sorted([*violation.known, *possible], key=lambda operation: operation.began)
     return is_contradiction(violation.core, history, violation.model, violation.budget)
 
