@@ -19,8 +19,8 @@ from rich.text import Text
 
 from rashomon.cli.options import jobs_option, systems_option
 from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_indented
+from rashomon.harness.checkers.limits import usable_cores
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, BadInput, RunFailed
-from rashomon.harness.explore.capacity import usable_cores
 from rashomon.harness.explore.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
 from rashomon.harness.files import MIN_FREE_BYTES, write_atomically
 from rashomon.harness.text import counted

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from rashomon.harness.checkers.limits import usable_cores
 from rashomon.harness.database_url import mentions_database_url
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.capacity import usable_cores
 
 if TYPE_CHECKING:
     from rashomon.harness.explore.executor import RemoteExecutor

@@ -13,10 +13,11 @@ from rashomon.flows.checkers.details import RaceDetails, details_of
 from rashomon.flows.flow_statements import with_whole_statements
 from rashomon.flows.lanes import TrialLanes, lay_out_trial
 from rashomon.harness.history.flow_trials import FLOWS, FlowTrial, RecordedFlow, Schedule, find_flows
+from rashomon.harness.history.values import as_list
 from rashomon.harness.report.operations import describe_schedule, describe_statuses
 from rashomon.harness.report.page import ReportSection
 from rashomon.harness.report.run_directory import RunDirectory
-from rashomon.harness.report.text import as_dictionary, as_list, as_sentences, plain_text
+from rashomon.harness.report.text import as_dictionary, as_sentences, plain_text
 
 _MAX_NOTE_LENGTH = 100_000
 """A note may list every ignored field of a large database."""

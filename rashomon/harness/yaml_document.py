@@ -226,9 +226,14 @@ def read_document(
         raise BadInput(f"{path}: can't be read: {error.strerror}") from error
 
 
+def problem_error(sentence: object) -> PydanticCustomError:
+    """Return an error for a pydantic validator to raise, which `explain` shows as it is."""
+    return PydanticCustomError("problem", "{sentence}", {"sentence": str(sentence)})
+
+
 def validation_error(sentence: object, *key_path: str | int) -> ValidationError:
     """Return an error for a pydantic validator to raise. `key_path` locates the problem inside the validated value."""
-    error = PydanticCustomError("problem", "{sentence}", {"sentence": str(sentence)})
+    error = problem_error(sentence)
     return ValidationError.from_exception_data("problem", [InitErrorDetails(type=error, loc=key_path, input=None)])
 
 

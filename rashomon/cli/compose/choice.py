@@ -15,8 +15,9 @@ from rashomon.cli.compose.peers import (
     find_peers,
 )
 from rashomon.cli.compose.ports import database_port
+from rashomon.harness.history.values import as_list
 from rashomon.harness.systems.compose import images
-from rashomon.harness.systems.compose.format import ComposeService, as_list, as_mapping
+from rashomon.harness.systems.compose.format import ComposeService, as_mapping
 from rashomon.harness.systems.compose.roles import Role, database_of, is_sql_database, role_of, words_of
 
 Group = list[ComposeService]

@@ -24,7 +24,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.describe import who
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
-from rashomon.harness.history.values import show
+from rashomon.harness.history.values import as_list, show
 
 _MAX_FINDINGS = 10
 _WEAKEST_LEVEL_WITH_CORRECT_TOTALS = [level.name for level in LEVELS].index("parallel-snapshot-isolation")
@@ -78,12 +78,8 @@ def _reads_accounts(operation: HistoryOperation) -> bool:
     return len(operation.value) > 1 and all(f == "r" for f, _, _ in operation.value)
 
 
-def _movements(account: Any) -> Sequence[Any]:
-    return account if isinstance(account, list) else [] if account is None else [account]
-
-
 def _balance(account: Any) -> Any:
-    return sum(_movements(account))
+    return sum(as_list(account))
 
 
 def _explain(audit: HistoryOperation, operations: Iterable[HistoryOperation]) -> Finding:
@@ -91,7 +87,7 @@ def _explain(audit: HistoryOperation, operations: Iterable[HistoryOperation]) ->
     accounts = _accounts(audit)
     total = sum(map(_balance, accounts.values()))
     wrong_total = f"{who(audit)} saw a total of {show(total)} in {', '.join(accounts)}, but the total must be 0."
-    amounts = Counter(abs(movement) for account in accounts.values() for movement in _movements(account))
+    amounts = Counter(abs(movement) for account in accounts.values() for movement in as_list(account))
     halves = {amount for amount, count in amounts.items() if count % 2}
     for transfer in operations:
         parts = {key: value for f, key, value in transfer.value if f == "append" and abs(value) in halves}
@@ -107,4 +103,4 @@ def _explain(audit: HistoryOperation, operations: Iterable[HistoryOperation]) ->
 
 
 def _seen_first(parts: Mapping[str, Any], accounts: Mapping[str, Any]) -> list[tuple[str, Any]]:
-    return sorted(parts.items(), key=lambda part: part[1] not in _movements(accounts[part[0]]))
+    return sorted(parts.items(), key=lambda part: part[1] not in as_list(accounts[part[0]]))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import mmap
+import os
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -164,3 +165,10 @@ def out_of_time(limits: Limits) -> Stopped:
 
 def out_of_memory(limits: Limits) -> Stopped:
     return Stopped("memory", f"the memory limit of {limits.memory_mb} MB was reached", "raise the memory limit")
+
+
+def usable_cores() -> int:
+    """Return the number of processor cores that this process may use."""
+    if hasattr(os, "sched_getaffinity"):  # unavailable on macOS and Windows
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1

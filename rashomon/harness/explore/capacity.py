@@ -5,7 +5,6 @@ Only the load counts, so a cluster that waits for a timeout leaves room for othe
 
 from __future__ import annotations
 
-import os
 import threading
 import time
 from collections import deque
@@ -124,10 +123,3 @@ def _used(first: UsageSample, last: UsageSample) -> list[CpuPool]:
         for path, pool in last.pools.items()
         if path in first.pools
     ]
-
-
-def usable_cores() -> int:
-    """Return the number of processor cores that this process may use."""
-    if hasattr(os, "sched_getaffinity"):  # unavailable on macOS and Windows
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1

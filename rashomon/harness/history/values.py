@@ -195,6 +195,11 @@ def _show_end(value: Any) -> str:
     return f"[..., {show(value[-_MAX_ELEMENTS:])[1:]}"
 
 
+def as_list(value: Any) -> list[Any]:
+    """Convert a value to a list. A list is returned unchanged, None becomes `[]`, and any other value becomes `[value]`."""
+    return value if isinstance(value, list) else [] if value is None else [value]
+
+
 def as_number(value: Any) -> float | None:
     """Return the value if it is a finite number, and None otherwise."""
     if isinstance(value, bool) or not isinstance(value, int | float):

@@ -16,9 +16,9 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.flow_trials import TRIAL, Schedule, TrialResult
 from rashomon.harness.history.formats.jepsen import RETURNING
 from rashomon.harness.history.operations import TRANSACTION, TXN
-from rashomon.harness.history.values import show_steps
+from rashomon.harness.history.values import as_list, show_steps
 from rashomon.harness.report.long_lists import abbreviate_result
-from rashomon.harness.report.text import as_integer, as_list, plain_text, value_text
+from rashomon.harness.report.text import as_integer, plain_text, value_text
 
 OUTCOMES = ("ok", "fail", "info")
 OUTCOME_NAMES = {"ok": "ok", "fail": "fail", "info": "unknown outcome"}

@@ -19,7 +19,8 @@ from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Ver
 from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.earlier_formats import translate_results
-from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_number, value_text
+from rashomon.harness.history.values import as_list
+from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_number, value_text
 from rashomon.harness.run_result import CASE_FIELDS, RunResult
 from rashomon.harness.spec.run import Named
 

@@ -7,6 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from rashomon.harness.history.values import as_integer as as_integer
+from rashomon.harness.history.values import as_list
 from rashomon.harness.history.values import as_number as as_number
 from rashomon.harness.history.values import plain_text as plain_text
 from rashomon.harness.history.values import shorten_with_length as shorten_with_length
@@ -22,11 +23,6 @@ def as_dictionary(value: Any) -> dict[str, Any]:
 def as_dictionaries(value: Any) -> list[dict[str, Any]]:
     """Return the dictionaries in a list, skipping other entries. Return an empty list if the value is not a list."""
     return [entry for entry in value if isinstance(entry, dict)] if isinstance(value, list) else []
-
-
-def as_list(value: Any) -> list[Any]:
-    """Convert a value to a list. A list is returned unchanged, None becomes `[]`, and any other value becomes `[value]`."""
-    return value if isinstance(value, list) else [] if value is None else [value]
 
 
 def as_sentences(value: Any) -> list[str]:

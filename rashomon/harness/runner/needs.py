@@ -12,7 +12,8 @@ from pathlib import Path
 from rashomon.harness.clusters.hosts.docker.compose_project import is_users_path
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import exists_or_raise
-from rashomon.harness.systems.compose.format import ComposeService, Project, as_list, as_mapping
+from rashomon.harness.history.values import as_list
+from rashomon.harness.systems.compose.format import ComposeService, Project, as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.software import DRIVERS
 

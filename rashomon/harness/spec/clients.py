@@ -6,9 +6,9 @@ import re
 from typing import Annotated
 
 from pydantic import Field, field_validator
-from pydantic_core import PydanticCustomError
 
 from rashomon.harness.spec.base import ExtensibleSpec
+from rashomon.harness.yaml_document import problem_error
 from rashomon.node.registry import unknown_name
 
 
@@ -88,7 +88,7 @@ class ClientsSpec(ExtensibleSpec):
     def _check_mode(cls, mode: str) -> str:
         if mode not in ("leader", "pinned") and not re.fullmatch(r"n(0|[1-9]\d?)", mode):
             sentence = unknown_name("mode of clients:", mode, ["leader", "pinned", "n1"])
-            raise PydanticCustomError("problem", "{sentence}", {"sentence": str(sentence)})
+            raise problem_error(sentence)
         return mode
 
     @property

@@ -18,13 +18,10 @@ from __future__ import annotations
 from typing import Any, ClassVar, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, SerializerFunctionWrapHandler, model_serializer, model_validator
-from pydantic_core import PydanticCustomError
+
+from rashomon.harness.yaml_document import problem_error
 
 ANY_MESSAGE = "any"
-
-
-def _problem(sentence: str) -> PydanticCustomError:
-    return PydanticCustomError("problem", "{sentence}", {"sentence": sentence})
 
 
 class PointCondition(BaseModel):
@@ -70,11 +67,11 @@ class PointCondition(BaseModel):
     def _check_keys(self) -> Self:
         kinds = [kind for kind in self.qualifiers_by_kind if getattr(self, kind) is not None]
         if len(kinds) != 1:
-            raise _problem(f"a condition needs exactly one of the keys {', '.join(self.qualifiers_by_kind)}")
+            raise problem_error(f"a condition needs exactly one of the keys {', '.join(self.qualifiers_by_kind)}")
         for keys in self.qualifiers_by_kind.values():
             for key in keys:
                 if getattr(self, key) is not None and key not in self.qualifiers_by_kind[kinds[0]]:
-                    raise _problem(f"`{key}` does not apply to `{kinds[0]}`: remove it")
+                    raise problem_error(f"`{key}` does not apply to `{kinds[0]}`: remove it")
         return self
 
     @model_serializer(mode="wrap")
@@ -157,10 +154,10 @@ class PointSpec(BaseModel):
     @model_validator(mode="after")
     def _check_conditions(self) -> Self:
         if not (self.events or self.never or self.anomaly):
-            raise _problem("a point needs a condition that can be checked: add `events`, `never` or `anomaly`")
+            raise problem_error("a point needs a condition that can be checked: add `events`, `never` or `anomaly`")
         for forbidden in self.never:
             if max(forbidden.after or 0, forbidden.before or 0) > len(self.events):
-                raise _problem(f"`after` and `before` count the entries of `events`, which has {len(self.events)}")
+                raise problem_error(f"`after` and `before` count the entries of `events`, which has {len(self.events)}")
             if forbidden.after and forbidden.before and forbidden.after >= forbidden.before:
-                raise _problem("`after` must be smaller than `before`")
+                raise problem_error("`after` must be smaller than `before`")
         return self

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 from pydantic import Field, SerializerFunctionWrapHandler, field_validator, model_serializer, model_validator
-from pydantic_core import PydanticCustomError
 
 from rashomon.harness.crash_points import ANY, CALLS, MAX_POINTS
 from rashomon.harness.spec.base import Spec
+from rashomon.harness.yaml_document import problem_error
 
 TriggerEvent = Literal["send", "deliver", "append", "any"]
 _REAL_TRIGGER_KEYS = {"log", "file", "is_", "of"}
@@ -240,7 +240,7 @@ class Trigger(_ProtocolEvent, _StepEvent, _CallEvent, _FileEvent, _LogEvent):
         else:
             problem = self._log_problem() or self._file_problem() or self._call_problem()
         if problem:
-            raise PydanticCustomError("problem", "{sentence}", {"sentence": problem})
+            raise problem_error(problem)
         return self
 
     @model_serializer(mode="wrap")

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.history.values import as_list
 from rashomon.harness.systems.compose.command import compose_command
-from rashomon.harness.systems.compose.format import ComposeService, Project, as_list, as_mapping
+from rashomon.harness.systems.compose.format import ComposeService, Project, as_mapping
 
 VALUES_BY_KEY = {
     "image": ["a", "'b:${TAG:-1}'"],

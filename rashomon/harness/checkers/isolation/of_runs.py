@@ -9,7 +9,6 @@ from typing import Any, ClassVar
 
 from msgspec import structs
 from pydantic import Field, ValidationError, field_validator
-from pydantic_core import PydanticCustomError
 
 from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits, run_checker
 from rashomon.harness.checkers.isolation.checker import STRONGEST, check_list
@@ -33,6 +32,7 @@ from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.harness.history.validate import validate
 from rashomon.harness.history.values import single_line
+from rashomon.harness.yaml_document import problem_error
 from rashomon.node.registry import unknown_name
 
 _NO_LEVEL_NAMED = "neither the campaign nor the system's option `isolation` specifies a known level"
@@ -51,9 +51,7 @@ class LevelOptions(CheckerOptions):
     @classmethod
     def _is_known(cls, level: str) -> str:
         if level and level not in MODEL_OF:
-            raise PydanticCustomError(
-                "problem", "{sentence}", {"sentence": str(unknown_name("isolation level", level, MODEL_OF))}
-            )
+            raise problem_error(unknown_name("isolation level", level, MODEL_OF))
         return level
 
 

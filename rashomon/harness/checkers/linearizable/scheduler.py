@@ -15,7 +15,6 @@ model that cannot be sent to a worker, for example because its class is defined 
 
 from __future__ import annotations
 
-import os
 import sys
 import time
 from collections.abc import Sequence
@@ -24,7 +23,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from rashomon.harness.checkers.checker import CheckProgress, Limits
-from rashomon.harness.checkers.limits import Budget, Stopped
+from rashomon.harness.checkers.limits import Budget, Stopped, usable_cores
 from rashomon.harness.checkers.linearizable.algorithms import decide_by_search, decide_fast
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.search import SearchProgress
@@ -154,7 +153,7 @@ def decide_partitions(
     )
     if not waiting:
         return
-    jobs = budget.limits.jobs or available_processors()
+    jobs = budget.limits.jobs or usable_cores()
     if should_isolate(model):
         from rashomon.harness.checkers.linearizable.processes import NotTransferable  # rarely needed, slow to import
 
@@ -165,11 +164,6 @@ def decide_partitions(
         if len(waiting) > 1 and budget.seconds_left > _MIN_SECONDS_FOR_PROCESSES:
             _search_in_processes(waiting, model, jobs, budget, reporter)
     _search_here(_undecided(waiting), model, budget, reporter)
-
-
-def available_processors() -> int:
-    """Return how many processors this process may use."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def should_isolate(model: Model) -> bool:

@@ -17,10 +17,11 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.saved_searches import Digests, digest_file, digest_settings
 from rashomon.harness.files import is_code
+from rashomon.harness.history.values import as_list
 from rashomon.harness.report.run_directory import is_run_directory
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.compose.format import ComposeService, as_list, as_mapping
+from rashomon.harness.systems.compose.format import ComposeService, as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system

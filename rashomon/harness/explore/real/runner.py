@@ -16,11 +16,12 @@ from pathlib import Path
 
 from pebble import ProcessExpired
 
+from rashomon.harness.checkers.limits import usable_cores
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.capacity import Capacity, usable_cores
+from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
 from rashomon.harness.explore.real.display import SearchDisplay
 from rashomon.harness.explore.real.execution import RunRequest, execute

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.checkers.limits import usable_cores
 from rashomon.harness.checkers.text.client_advice import COMMAND_ADVICE
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
 from rashomon.harness.systems.command.description import CommandDescription
@@ -92,7 +93,7 @@ class CommandClient(ClientInterface):
 
     def fitted_load(self, clients: Mapping[str, Any], replicas: int) -> dict[str, Any]:
         cost = self._command.cpu_seconds
-        cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+        cores = usable_cores()
         cost_of_operation = min(cost / 3, _CPU_SECONDS_OF_LINE) if self._command.operates_in_sessions else cost
         rate = round(_SHARE_OF_CORES * cores / cost_of_operation, 2)
         concurrency = max(2 * replicas, int(_BURST_SECONDS * cores / cost))  # a writer and a reader for each replica

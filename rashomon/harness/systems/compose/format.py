@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.errors import BadInput
+from rashomon.harness.history.values import as_list
 from rashomon.harness.systems.compose.configuration import configuration_paths, copied_paths, input_paths, read_text
 from rashomon.harness.systems.compose.variables import Origin, Variables, with_arguments
 from rashomon.harness.systems.compose.yaml_loader import ComposeDocument, merge
@@ -386,10 +387,6 @@ def _in_long_syntax(service: Mapping[str, Any], directory: Path) -> dict[str, An
             if context := build.pop("context", None):
                 build["context"] = os.path.normpath(directory / str(context))
     return keys
-
-
-def as_list(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else [] if value is None else [value]
 
 
 def as_mapping(value: Any) -> dict[str, Any]:
