@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 import numpy as np
 
@@ -116,6 +116,20 @@ def has_cycle(edges: Edges, nodes: int, shape: Shape, budget: Budget) -> bool:
     return any(_has_cycle_with_one_rw(batch, len(members), budget) for batch, members in batches)
 
 
+def topological_order(after: Sequence[Iterable[int]], waiting: list[int]) -> list[int]:
+    """Return the nodes in topological order, without those on or behind a cycle.
+
+    `after` has the successors of each node. `waiting` has the number of its incoming edges, and is used up.
+    """
+    order = [node for node, in_degree in enumerate(waiting) if not in_degree]
+    for node in order:  # the list grows during the loop
+        for target in after[node]:
+            waiting[target] -= 1
+            if not waiting[target]:
+                order.append(target)
+    return order
+
+
 def _has_cycle_with_one_rw(edges: Edges, nodes: int, budget: Budget) -> bool:
     """Return whether the graph has a cycle with at most one rw edge.
 
@@ -131,15 +145,9 @@ def _has_cycle_with_one_rw(edges: Edges, nodes: int, budget: Budget) -> bool:
     for source, target in zip(edges.source[is_rw].tolist(), edges.target[is_rw].tolist(), strict=True):
         sources_of.setdefault(target, []).append(source)
     after: list[list[int]] = [[] for _ in range(nodes)]
-    waiting = np.bincount(others.target, minlength=nodes).tolist()
     for source, target in zip(others.source.tolist(), others.target.tolist(), strict=True):
         after[source].append(target)
-    order = [node for node in range(nodes) if not waiting[node]]
-    for node in order:  # the list grows during the loop
-        for target in after[node]:
-            waiting[target] -= 1
-            if not waiting[target]:
-                order.append(target)
+    order = topological_order(after, np.bincount(others.target, minlength=nodes).tolist())
     heads = list(sources_of)
     for first in range(0, len(heads), _BITS):
         reached_by = [0] * nodes

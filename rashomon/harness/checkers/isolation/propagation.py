@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from rashomon.harness.checkers.isolation.components import BYTES_PER_PYTHON_EDGE, unfold
+from rashomon.harness.checkers.isolation.components import BYTES_PER_PYTHON_EDGE, topological_order, unfold
 from rashomon.harness.checkers.isolation.edges import Edges
 from rashomon.harness.checkers.isolation.models import Shape
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
@@ -128,12 +128,7 @@ class TransitiveClosure:
         for targets in self._after:
             for target in targets:
                 waiting[target] += 1
-        order = [node for node, in_degree in enumerate(waiting) if not in_degree]
-        for node in order:  # the list grows during the loop
-            for target in self._after[node]:
-                waiting[target] -= 1
-                if not waiting[target]:
-                    order.append(target)
+        order = topological_order(self._after, waiting)
         if len(order) < len(self._after):
             return False
         reached = [0] * len(self._after)

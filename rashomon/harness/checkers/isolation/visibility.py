@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.components import has_cycle
+from rashomon.harness.checkers.isolation.components import has_cycle, topological_order
 from rashomon.harness.checkers.isolation.cycles import CycleEdge, without_helpers
 from rashomon.harness.checkers.isolation.edges import Edges, join, make_edges
 from rashomon.harness.checkers.isolation.graphs import Graph
@@ -225,14 +225,7 @@ class _VisibilityGraph:
         for edge in budget.checking(map(CycleEdge, *(column.tolist() for column in edges))):
             self._before[edge.target].append(edge)
             after[edge.source].append(edge.target)
-        waiting = list(map(len, self._before))
-        self._order = [node for node, count in enumerate(waiting) if not count]
-        """All nodes in topological order."""
-        for node in self._order:  # the list grows during the loop
-            for target in after[node]:
-                waiting[target] -= 1
-                if not waiting[target]:
-                    self._order.append(target)
+        self._order = topological_order(after, list(map(len, self._before)))
 
     def latest_writers(self, reads: list[_Read], writes: _Writes) -> Iterator[tuple[_Read, int]]:
         """Yield each read with the other writers of its key that the reader sees.
