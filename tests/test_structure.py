@@ -18,7 +18,6 @@ pytestmark = pytest.mark.lint
 SPECIAL_CASES = {
     ("fault", "simulation/selftest/attribution.py"): 1,  # the liveness check kills replicas
     ("fault", "simulation/shrink/to_scenario.py"): 1,  # `kill` as a step of a trace
-    ("fault", "harness/earlier_formats.py"): 2,  # `script` as the earlier name of `scenario`
     ("workload", "harness/runs/client_diagnosis.py"): 1,  # a set is easily mistaken for a counter
     # These decide by a system's name, before it is loaded or where it must not be loaded.
     ("system", "harness/campaign/load.py"): 1,
