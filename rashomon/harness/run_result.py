@@ -249,7 +249,7 @@ class RunResult:
     failover: str | None = None
     """The longest failover time with its fault, such as `1.140 s after kill #1 of n2 (leader)`.
 
-    None if the system has no leader or only one replica, unless the case limits the failover time.
+    None unless another replica took over after that fault, and a replica that the fault had spared ended the wait.
     """
     reason: str = ""
     """The reason for the verdict. For a violation this is the text of the first finding, which can have several lines."""

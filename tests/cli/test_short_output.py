@@ -96,8 +96,8 @@ mine 1/1  raft, register, all, seed 1  (3 replicas, simulated, 10 s, expect vali
     no operation succeeded during 2 of 4 faults, until healing began: kill #2, pause #3
     report: results/mine/20250101T120000-raft-register-all-seed-1/report.html
 
-case                         verdict  ops ok  faults verified  failover
-raft, register, all, seed 1  valid    240     4 of 4           4.89 s
+case                         verdict  ops ok  faults verified
+raft, register, all, seed 1  valid    240     4 of 4
 
 All runs of this campaign: results/mine/index.html
 In a browser: rashomon serve results
@@ -196,16 +196,17 @@ mine N/N  store, register, none, seed N  (N replica, local, N s, expect valid)
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("settings", "fails_over"),
+    ("settings", "seconds", "fails_over"),
     [
-        ("systems: raft\nreplicas: 3", True),
-        ("systems: raft\nreplicas: 1", False),
-        ("systems: quorum\nreplicas: 3\nworkloads: {register: {cas: 0}}", False),
-        ("systems: raft\nreplicas: 1\nrequire: {failover_seconds: 9}", True),
+        ("systems: raft\nreplicas: 3", 2.5, True),
+        ("systems: raft\nreplicas: 1", 0.5, False),
+        ("systems: quorum\nreplicas: 3\nworkloads: {register: {cas: 0}}", 0.5, False),
+        ("systems: raft\nreplicas: 1\nrequire: {failover_seconds: 9}", 0.5, False),
     ],
 )
-def test_a_failover_time_is_printed_only_if_something_can_fail_over(settings: str, fails_over: bool) -> None:
-    faults = "faults: {kill: {at_seconds: [1], for_seconds: 0.5}}"
+def test_a_failover_time_is_printed_only_after_a_takeover(settings: str, seconds: float, fails_over: bool) -> None:
+    target = "target: leader, " if fails_over else ""
+    faults = f"faults: {{kill: {{{target}at_seconds: [1], for_seconds: {seconds}}}}}"
     output = run(
         f"cluster: simulated\nduration_seconds: 4\nclients: {{rate_per_second: 50}}\n{faults}\n{settings}", "-v"
     )

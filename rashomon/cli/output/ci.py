@@ -108,7 +108,7 @@ def summarize_runs(
     summary = JobSummary(title, ("Case", "Verdict", "Faults verified", "Failover", "What happened"))
     for run in runs:
         verdict, passes = Text.from_markup(run_cell(run)).plain, run.as_expected
-        failover = failover_time(run, "at least", digits=3)
+        failover = failover_time(run, digits=3)
         cells = run.case, verdict, verified_faults(run) or "none injected", failover, outcome_line(for_display(run))
         summary.rows.append(SummaryRow(cells, passes))
         if run.verdict != "valid" or not passes:

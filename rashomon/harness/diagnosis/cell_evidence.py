@@ -13,6 +13,7 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
 )
 from rashomon.harness.diagnosis.fault_kinds import CRASH, DISK, NETWORK, NO_FAULT, PAUSE, POWER_LOSS, RESTART
+from rashomon.harness.diagnosis.fault_timeline import replica_order
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import MIB, CountedKind, Counts
 from rashomon.harness.history.sql_levels import SQL_LEVELS
@@ -123,7 +124,15 @@ def zeros_of(guarantee: str, kind: str, met: Counts, is_thin: bool) -> list[str]
     if is_thin and guarantee in KEPT and met.renamed_files:
         files = list_first(met.renamed_files, 1, "file")
         phrases.append(f"a real power loss could undo the unsynced rename of {files}, but the simulated one did not")
+    if not is_thin and guarantee in (*_OF_DATA, REPLICAS_RECOVER):
+        phrases += map(_describe_unread, met.unread)
     return phrases
+
+
+def _describe_unread(name: str) -> str:
+    """`name` is that of a role or a replica. For the role `replica`, the usual phrase would seem to include the leader."""
+    role = 'server in the role "replica"' if name == "replica" else name
+    return f"{name} was not read" if replica_order(name)[0] else f"no {role} was read"
 
 
 def why_thin(guarantee: str, kind: str, met: Counts) -> str:

@@ -216,7 +216,8 @@ class TableBuilder:
             self._earlier_runs_by_cell[cell] += 1
         else:
             self._held_runs_by_cell[cell] += 1
-            self._met_by_cell[cell] = Counts.total([self._met_by_cell.get(cell, Counts()), met], of_one_run=False)
+            known = self._met_by_cell.get(cell)
+            self._met_by_cell[cell] = Counts.total([known, met], of_one_run=False) if known else met
 
     def add_finding(self, label: str, damage: Damage, run: str) -> None:
         faults = frozenset(damage.faults or [NO_FAULT])
@@ -360,10 +361,8 @@ def _describe(test: GuaranteeTest) -> str:
         return f"{join_names(test.replicas)} never served again"
     if participle := _PARTICIPLE_BY_GUARANTEE.get(test.guarantee):
         return f"{test.elements or 'none'} {participle}"
-    if not test.stale_ms:
-        return "none stale"
-    amount = f"{test.stale_ms / 1000:.1f} s" if test.stale_ms >= 1000 else f"{max(1, round(test.stale_ms))} ms"
-    return f"up to {amount} stale"
+    # A lower bound for the worst read, with the precision of the checker's sentence.
+    return f"at least {test.stale_ms:,.1f} ms stale" if test.stale_ms else "none stale"
 
 
 def tables_of_runs(runs: Iterable[tuple[str, RunGuarantees | None, str]]) -> list[ConsistencyTable]:

@@ -29,7 +29,7 @@ def count_run(
         return successes
 
     starts = sorted([*(fault.began for fault in faults), activity.final_reads_at, math.inf])
-    leaders = _signs_of_leadership(activity, Timeline(roles, faults)) if len(members) > 1 else []
+    leaders = _signs_of_leadership(activity, Timeline(roles, faults), starts[0]) if len(members) > 1 else []
     rows = []
     for fault in faults:
         healing = fault.healing_or_never
@@ -68,9 +68,14 @@ def _times_by_role_and_kind(activity: Activity, roles: Sequence[RoleInterval]) -
     return {cell: sorted(times_by_cell[cell]) for cell in sorted(times_by_cell)}
 
 
-def _signs_of_leadership(activity: Activity, timeline: Timeline) -> list[tuple[int, str]]:
-    """Return when which replica was seen to lead. If only one took writes before the faults, each write is such a sign."""
-    if timeline.has_roles:
+def _signs_of_leadership(activity: Activity, timeline: Timeline, first_fault: float) -> list[tuple[int, str]]:
+    """Return when which replica was seen to lead. If only one took writes before the faults, each write is such a sign.
+
+    The roles show no takeover if several leaders are the design, as with shards:
+
+        n1 and n2 report `leader`;  n1 is killed;  n2 takes its shard, and reports what it did before
+    """
+    if timeline.has_roles and len(timeline.leaders(first_fault)) < 2:
         return [(takeover.noticed_ns, takeover.replica) for takeover in timeline.takeovers(-1, 2**63)]
     if len(possible_leaders(activity.harness_events)) == 1:
         return sorted((write.acknowledged, write.replica) for write in activity.writes)

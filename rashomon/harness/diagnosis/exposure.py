@@ -73,6 +73,7 @@ class Exposure:
         self._system = system
         self._activity = activity
         self._takeovers_by_number = {row.number: row.takeovers for row in table.faults}
+        self._unread = table.unread
         self._missed_stale_reads = missed_stale_reads
         self._verified = [fault for fault in injections if fault.proof == "verified"]
         self._restarts = [fault for fault in injections if _restarted_by(fault) and not fault.had_no_effect]
@@ -152,7 +153,7 @@ class Exposure:
         if not self._spec.cluster_kind.is_simulated:
             by_name[counts.WRITTEN_BYTES] = activity.written_bytes[by_name[counts.WRITES]]
         if fault is None:
-            return Counts(by_name=by_name)
+            return Counts(by_name=by_name, unread=self._unread)
         if self._system.consistency == EVENTUAL and activity.has_overwrites:
             by_name[counts.LASTING_OVERWRITES] = self._lasting_overwrites.before(exposed_until)
         long_ago = self._writes.before(fault.begun_at - RECENT_SECONDS * 1e9)
@@ -164,6 +165,7 @@ class Exposure:
             fault_names=[fault.acted_as],
             data_files=list(reach.files) if reach else [],
             renamed_files=list(reach.renamed) if reach else [],
+            unread=self._unread,
         )
 
     def _count_replication(self, fault: RecordedInjection) -> dict[str, int]:
@@ -187,7 +189,7 @@ class Exposure:
             by_name[counts.CAUGHT_UP_READS] = sum(
                 _count_between(times, fault.healing_or_never, math.inf)
                 for source, times in self._activity.times_by_source.items()
-                if source.replica in behind and (not source.kind.is_write or source.kind.name == counts.DEQUEUE)
+                if source.replica in behind and source.kind.is_read
             )
         return by_name
 

@@ -55,6 +55,10 @@ class CountedKind:
     level: str = ""
     """The level of a transaction in a run that mixes levels."""
 
+    @property
+    def is_read(self) -> bool:
+        return not self.is_write or self.name == DEQUEUE
+
     @classmethod
     def of_transaction(cls, is_write: bool, level: str) -> CountedKind:
         name = "writing transaction" if is_write else "read-only transaction"
@@ -102,6 +106,12 @@ class RunCounts:
         rows = (self.total if period is None else period).values()
         return sum(row.get(name, 0) for row in rows for name in names)
 
+    @property
+    def unread(self) -> list[str]:
+        """The roles or replicas at which no read has succeeded."""
+        reads = {kind.name for kind in self.kinds if kind.is_read}
+        return [role for role, row in self.total.items() if reads.isdisjoint(row)]
+
 
 @dataclass(frozen=True, kw_only=True)
 class Counts:
@@ -115,6 +125,8 @@ class Counts:
     """The files with the store's data that a power loss has reached."""
     renamed_files: list[str] = field(default_factory=list)
     """Those of them whose rename was not synced, and was not undone."""
+    unread: list[str] = field(default_factory=list)
+    """The roles or replicas at which no read has succeeded in any of the runs."""
 
     __iter__ = None  # otherwise Python would iterate through `__getitem__`, without an end
 
@@ -138,6 +150,7 @@ class Counts:
             fault_names=sorted({name for part in parts for name in part.fault_names}),
             data_files=sorted({file for part in parts for file in part.data_files})[:_MAX_FILES],
             renamed_files=sorted({file for part in parts for file in part.renamed_files})[:_MAX_FILES],
+            unread=[role for first in parts[:1] for role in first.unread if all(role in part.unread for part in parts)],
         )
 
     @classmethod

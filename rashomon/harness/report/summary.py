@@ -14,7 +14,7 @@ from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.report.run_directory import read_results, read_spec
-from rashomon.harness.report.text import as_dictionaries, as_number, as_sentences, name_with_options, plain_text
+from rashomon.harness.report.text import as_number, as_sentences, name_with_options, plain_text
 from rashomon.harness.run_result import LogWarning, RunResult
 
 Status = Literal["valid", "violation", "unknown", "failed", "running", "incomplete", "damaged"]
@@ -127,18 +127,9 @@ def longest_outage(result: RunResult) -> float | None:
     return as_number(result.statistics("availability").get("longest_unavailable_seconds"))
 
 
-def failover_time(result: RunResult, at_least: str = "≥", digits: int = 2) -> str:
-    """Return the longest failover time, such as `1.14 s`. Empty if there was none, or if nothing can fail over."""
-    if result.failover is None or result.failover_seconds is None:
-        return ""
-    seconds = f"{result.failover_seconds:.{digits}f} s"
-    return f"{at_least} {seconds}" if is_failover_unfinished(result) else seconds
-
-
-def is_failover_unfinished(result: RunResult) -> bool:
-    """Return whether `failover_seconds` is a lower bound, because no write succeeded after the fault."""
-    failovers = as_dictionaries(result.statistics("availability").get("failovers"))
-    return any(failover.get("ended") is False for failover in failovers)
+def failover_time(result: RunResult, digits: int = 2) -> str:
+    """Return the longest failover time, such as `1.14 s`. Empty unless the run's counts show that a takeover ended it."""
+    return f"{result.failover_seconds or 0:.{digits}f} s" if result.failover and result.counts else ""
 
 
 def limits_sentence(result: RunResult) -> str:

@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from importlib.metadata import PackageNotFoundError, version
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,6 @@ from rashomon.harness.campaign.unsent_operations import describe_unsent_operatio
 from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.availability import Availability
-from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, UNDECLARED_MODEL, Circumstances, decide
 from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors
 from rashomon.harness.checkers.run.liveness import Liveness
@@ -93,8 +93,6 @@ class RunRecord:
     recording: RecordedTraffic | None = None
     why_not_recorded: str = ""
     """Why the traffic of a real cluster could not be recorded. Empty if it was recorded, or was not needed."""
-    can_fail_over: bool = True
-    """Whether another replica can become the leader, or else the case sets a limit on the failover time."""
     last_operation: float | None = None
     """When the last operation returned, in seconds since the start of the run."""
     began: float = field(default_factory=time.monotonic)
@@ -133,9 +131,6 @@ class RunRecord:
                 successes.append(event["time"])
         spec = self.spec
         leader_role = system_of(spec).leader_role
-        has_limit = any(key == "failover_seconds" for key, _, _ in spec.require.numeric_limits())
-        has_leader = leader_role is not None or len(possible_leaders(non_client_events)) == 1
-        self.can_fail_over = has_limit or (spec.replicas > 1 and has_leader)
         self.evidence_summary = self._summarize_evidence(successes, non_client_events, leader_role)
         self.caveats = caveats(history)
         self.messages = message_counts(non_client_events)
@@ -187,7 +182,7 @@ class RunRecord:
             mismatch=expectation.mismatch(anomalies),
             silent_replicas=list(liveness.get("silent_replicas", ())),
             failover_seconds=availability.get("failover_seconds"),
-            failover=availability.get("failover") if self.can_fail_over else None,
+            failover=self._failover(availability),
             reason=reason,
             rests_on=self.evidence_summary if verdict == "valid" else None,
             caveats=self.caveats if verdict != "violation" else [],
@@ -224,6 +219,18 @@ class RunRecord:
             guarantees=self._guarantees(circumstances),
             counts=self.guarantee_evidence.counts if self.guarantee_evidence else None,
         )
+
+    def _failover(self, availability: dict[str, Any]) -> str | None:
+        """Return the longest wait for a write, if it was a failover. These two waits are none:
+
+        n1 (leader) is paused;  healing;  n1 acknowledges a write
+        n1 (leader) is cut off;  n1 acknowledges a write;  n2 takes over
+        """
+        rows = self.guarantee_evidence.counts.faults if self.guarantee_evidence else ()
+        hit = {row.number: fault.targets for row, fault in zip(rows, self.injections, strict=False) if row.takeovers}
+        wait = max(availability.get("failovers", ()), key=itemgetter("seconds"), default=None)
+        is_failover = wait and wait["number"] in hit and wait["replica"] not in (None, *hit[wait["number"]])
+        return availability["failover"] if is_failover else None
 
     def _guarantees(self, circumstances: Circumstances) -> RunGuarantees | None:
         if self.guarantee_evidence is None or circumstances.distrust or not self.checks:

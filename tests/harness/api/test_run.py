@@ -114,7 +114,7 @@ def test_no_runs_and_a_faulty_client_do_not_pass(valid):
 def test_a_broken_limit_fails_the_assertion(tmp_path):
     faults = {"kill": {"target": "leader", "at_seconds": [1], "for_seconds": 2}}
     campaign = {**SHORT, "systems": "raft", "faults": faults, "require": {"failover_seconds": 0.05}}
-    with pytest.raises(UnexpectedVerdict, match=r"(?s)violation \(expected: valid\).*failover"):
+    with pytest.raises(UnexpectedVerdict, match=r"(?s)violation \(expected: valid\).*wait for a write"):
         rashomon.run(campaign, duration_seconds=4, results=tmp_path).assert_as_expected()
 
 

@@ -187,7 +187,10 @@ def test_a_broken_limit_fails_the_build(tmp_path, monkeypatch):
         assert result["failover_seconds"] == pytest.approx(failover_in(directory / "history.jsonl"), abs=0.001)
         assert f"{result['failover_seconds']:.2f} s" in (directory / "report.html").read_text()
         assert f"failover: {result['failover']}" in outcome.output
-    assert results[2]["headline"] == f"Failover took {results[2]['failover_seconds']:.2f} s, but the limit is 0.05 s"
+    assert (
+        results[2]["headline"]
+        == f"The wait for a write took {results[2]['failover_seconds']:.2f} s, but the limit is 0.05 s"
+    )
     (failure,) = ElementTree.parse(tmp_path / "results/limits/junit.xml").iter("failure")
     assert results[2]["headline"] in failure.get("message")
     assert [CliRunner().invoke(main, ["check", str(directory)]).exit_code for directory in directories] == [0, 1, 1]

@@ -99,7 +99,7 @@ def test_a_slow_failover_is_a_finding_with_its_fault_and_operations():
     (finding,) = result.findings
     assert (result.verdict, finding.anomaly, measured(result)) == ("violation", "slow failover", 4.06)
     assert finding.sentence == snapshot("""\
-Failover took 4.06 s, but the limit is 3 s.
+The wait for a write took 4.06 s, but the limit is 3 s.
 At 1.950 s, kill #1 of n1 (leader) took effect.
 40 writes did not succeed. The error was "not the leader".
 The next success was p6000000505's write of 1 (n2), called at 6.000 s and returned at 6.010 s.\

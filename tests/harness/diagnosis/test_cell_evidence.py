@@ -235,6 +235,40 @@ def test_a_missing_failover_is_shown_with_the_cell(writers, leaders, zeros):
     assert [phrase for phrase in cell.rests_on.split(", ") if phrase.startswith("no other")] == zeros
 
 
+def read_only_at(*readers, role=None):
+    """Return the guarantees of a run without faults. n1 leads, and the others report `role`, if there is one."""
+    run = with_data()
+    if role:
+        run.lead("n1")
+        run.statuses[1:] = [{**status, "role": role} for status in run.statuses[1:]]
+    run.finish({})
+    for replica in readers:
+        run.read("a", 1, replica)
+    return run.guarantees()
+
+
+@pytest.mark.parametrize(
+    ("readers", "role", "zeros"),
+    [
+        (["n1"], "backup", ["no backup was read"]),
+        (["n1"], "replica", ['no server in the role "replica" was read']),
+        (["n1", "n2"], "backup", []),
+        (["n1", "n2"], None, ["n3 was not read"]),
+        (ALL, None, []),
+    ],
+)
+def test_a_role_or_replica_that_no_read_reached_is_shown_with_the_cell(readers, role, zeros):
+    table = table_of(read_only_at(*readers, role=role))
+    for guarantee in (WRITES, RECOVERY):
+        assert cell_of(table, "no fault", guarantee).rests_on.split(", ")[1:] == zeros
+    assert [sentence.rpartition(": ")[2].rstrip(".") for sentence in table.never_met] == zeros
+
+
+def test_a_replica_is_unread_only_if_no_run_of_the_cell_has_read_it():
+    table = table_of(read_only_at("n1"), read_only_at("n1", "n2"), read_only_at("n1"))
+    assert cell_of(table, "no fault").rests_on.split(", ")[1:] == ["n3 was not read"]
+
+
 @pytest.mark.parametrize(
     ("writers", "readers", "is_thin"),
     [

@@ -94,7 +94,7 @@ def test_a_stale_read_stands_only_under_its_fault_and_leaves_the_writes_held():
 def test_stale_reads_that_are_allowed_are_measured_for_each_fault():
     run = stale_during_partition("staleness")
     run.finish({"a": 1, "b": 3, "c": 4})
-    assert run.row(READS) == {"network": "up to 1.5 s stale"} | dict.fromkeys(
+    assert run.row(READS) == {"network": "at least 1,500.0 ms stale"} | dict.fromkeys(
         ["no fault", "pause", "crash"], "none stale"
     )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 import re
 from dataclasses import replace
@@ -15,7 +16,7 @@ from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER
 from rashomon.harness.crash_points import ANY, HeldCall
 from rashomon.harness.diagnosis.held_rules import DECIDED
 from rashomon.harness.explore.real.findings import add_findings, count_attempt
-from rashomon.harness.explore.real.rechecks import Rechecks
+from rashomon.harness.explore.real.rechecks import Rechecks, add_takeovers
 from rashomon.harness.explore.real.state import (
     REPETITIONS,
     EarlierFinding,
@@ -173,6 +174,29 @@ def test_the_repeat_of_a_loss_in_a_failover_needs_a_failover(writers, reasons):
     earlier = earlier_loss(damage, met=damage.met)
     repeat(earlier, replace(VALID, guarantees=isolation_of_primary(writers, loses=False)))
     assert list(earlier.inconclusive_by_reason) == reasons
+
+
+@pytest.mark.parametrize(
+    ("stored_writers", "writers", "reason"),
+    [
+        pytest.param(["n1", "n2"], ["n1"], "the faults met no takeover", id="a longer timeout"),
+        pytest.param(["n1", "n2"], ["n2"], "", id="a real fix"),
+        pytest.param(["n1"], ["n1"], "", id="a store without failover"),
+        pytest.param(None, ["n1"], "no other replica took over", id="a longer timeout, and the run is gone"),
+        pytest.param(None, ["n2"], "", id="a real fix, and the run is gone"),
+    ],
+)
+def test_a_finding_without_a_count_of_takeovers_gets_it_from_its_run(tmp_path, stored_writers, writers, reason):
+    earlier = earlier_loss(lost_under("network"))
+    earlier.finding.folder = str(tmp_path)
+    if stored_writers:
+        events = isolated_primary(stored_writers).events
+        (tmp_path / "history.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
+    add_takeovers(earlier.finding, ["n1", "n2", "n3"])
+    guarantees = isolation_of_primary(writers, loses=False)
+    guarantees.met["network"].by_name[counts.LEADER_HITS] = 1
+    repeat(earlier, replace(VALID, guarantees=guarantees))
+    assert "".join(earlier.inconclusive_by_reason).partition(",")[0] == reason
 
 
 HOLE = {"hole in a file": 1, counts.WRITTEN_BYTES: 20 * MIB}

@@ -153,6 +153,11 @@ def test_without_a_failover_in_the_first_run_the_leader_is_isolated_once_for_muc
     assert [(options["for_seconds"], len(options["at_seconds"])) for options in isolations] == [(26, 1), (75, 1)]
 
 
+def takeovers_in(run):
+    calls = list(read_calls(run.events, CheckOptions()))
+    return takeover_times(find_injections(run.events), calls, ALL, run.evidence().counts.faults)
+
+
 @pytest.mark.parametrize(
     ("targets", "writer", "are_seen"), [(["n1"], "n1", [False]), (["n1"], "n2", [True]), (ALL, "n1", [])]
 )
@@ -163,20 +168,20 @@ def test_only_a_write_to_another_replica_during_the_outage_is_a_failover(targets
     run.send("write", "a", 2, replica="n3", outcome="info")
     run.heal()
     run.send("write", "a", 3, replica="n2")
-    failovers = takeover_times(find_injections(run.events), list(read_calls(run.events, CheckOptions())), ALL, [])
-    assert [seconds is not None for seconds in failovers] == are_seen
+    assert [seconds is not None for seconds in takeovers_in(run)] == are_seen
 
 
 @pytest.mark.parametrize(("leaders", "is_lacking"), [(["n1"], True), (["n1", "n2"], False), ([], False)])
 def test_a_write_that_was_redirected_to_the_isolated_leader_is_no_failover(leaders, is_lacking):
     run = Run()
+    for leader in leaders[:1]:
+        run.lead(leader)
     run.inject("partition", ["n1"])
+    for leader in leaders:
+        run.lead(leader)
     run.send("write", "a", 1, replica="n2")
     run.heal()
-    fault = replace(find_injections(run.events)[0], roles={"n1": "leader"})
-    statuses = [{"time": fault.began + 1, "replica": replica, "role": "leader"} for replica in leaders]
-    statuses.append({"time": fault.healing_at + 1, "replica": "n3", "role": "leader"})
-    (seconds,) = takeover_times([fault], list(read_calls(run.events, CheckOptions())), ALL, statuses)
+    (seconds,) = takeovers_in(run)
     assert (seconds is None) == is_lacking
 
 

@@ -18,7 +18,8 @@ clients had pending operations during that time.
 and the replica that got this write. In an external system, a replica that was cut off cannot end that time if another
 replica takes over during the fault.
 If no write succeeded, `ended` is false and the time is a lower bound. `failover_seconds` is the longest of these times.
-A scenario has no failover time, because its script decides when the next write is sent.
+A scenario has no failover time, because its script decides when the next write is sent. These times do not show that another
+replica took over, so the checker's sentence calls them waits.
 
 The longest outage is the figure that `require.outage_seconds` limits. An outage begins when a client starts to wait, and
 ends with the next success. The final reads are not counted, because a final read may wait for one particular replica while
@@ -180,7 +181,7 @@ def _sentence(statistics: dict[str, Any]) -> str:
         sentence += f"; the longest time without a success was {statistics['longest_unavailable_seconds']:.3f} s"
         sentence += f" (from {window[0]:.3f} s to {window[1]:.3f} s)"
     if "failover" in statistics:
-        sentence += f"; the longest failover took {statistics['failover']}"
+        sentence += f"; the longest wait for a write after a fault was {statistics['failover']}"
     waits = [recovery["seconds"] for recovery in statistics["recoveries"]]
     known = [wait for wait in waits if wait is not None]
     if known:

@@ -13,7 +13,8 @@ A limit is met if `length` is within it, and broken if `proved` exceeds it. In b
 
 Every failover time comes from this module. `CallIndex.failover` is the wait for a success at any replica, which the limits
 under `require` bound. `takeover` is the same wait without the replicas that the fault has hit. `measure_failovers` chooses
-between the two for the statistics of a run and for the analysis of a search.
+between the two for the statistics of a run and for the analysis of a search. Whether another replica became the
+leader is decided only by the run's table of counts (`diagnosis/count_table.py`).
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.run.calls import ClientCall, read_calls
 from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.counts import FaultRow
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.faults import RecordedInjection
 
@@ -187,32 +189,24 @@ class CallIndex:
         return min(times, default=math.inf)
 
 
-def takeover(fault: RecordedInjection, calls: Sequence[ClientCall], statuses: Iterable[Event] = ()) -> Downtime | None:
-    """Return the wait until a replica that a fault has spared acknowledged a write. None unless one did during the fault.
-
-    If `statuses` show that only the targets had their role, the other replicas have merely redirected their clients:
-
-        n1 (leader) is cut off;  n2 acknowledges a write;  n1 is still the only replica that reports `leader`
-    """
-    until = fault.healing_or_never
-    holders = {
-        status["replica"]
-        for status in statuses
-        if status.get("role") in fault.roles.values() and fault.began < status["time"] < until
-    }
-    if holders and holders <= set(fault.targets):
-        return None
+def takeover(fault: RecordedInjection, calls: Sequence[ClientCall]) -> Downtime | None:
+    """Return the wait until a replica that a fault has spared acknowledged a write. None unless one did during the fault."""
     wait = _without_targets(fault, calls).failover(fault)
-    return wait if wait and wait.success and wait.end < until else None
+    return wait if wait and wait.success and wait.end < fault.healing_or_never else None
 
 
 def takeover_times(
-    faults: Sequence[RecordedInjection], calls: Sequence[ClientCall], members: Sequence[str], statuses: Iterable[Event]
+    faults: Sequence[RecordedInjection], calls: Sequence[ClientCall], members: Sequence[str], rows: Sequence[FaultRow]
 ) -> list[float | None]:
-    """Return the seconds until the takeover for each outage of some members, or None where there was no takeover."""
+    """Return the seconds until the takeover for each outage of some members, or None where there was no takeover.
+
+    If the fault's row in the table of counts has no takeover, the other replicas have merely redirected their clients:
+
+        n1 (leader) is cut off;  n2 acknowledges a write;  n1 is still the only replica that reports `leader`
+    """
     waits = (
-        takeover(fault, calls, statuses)
-        for fault in faults
+        None if row.takeovers == 0 else takeover(fault, calls)
+        for fault, row in zip(faults, rows, strict=False)
         if fault.had_effect and recorded_fault_traits(fault.fault).outage_phrase
         if set() < set(fault.targets) < set(members)
     )

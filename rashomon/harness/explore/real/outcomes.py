@@ -115,10 +115,10 @@ def _with_measurements(
         if not is_ballast_key(operation.key)
     ]
     first_fault = min((injection.begun_at for injection in result.injections), default=0)
-    statuses_file = result.directory / "statuses.jsonl"
-    statuses = SavedHistory(statuses_file) if statuses_file.exists() else ()
     calls = list(read_calls(history, check_options(case)))
-    failovers = takeover_times(result.injections, calls, case.initial_members, statuses)
+    failovers = takeover_times(
+        result.injections, calls, case.initial_members, result.counts.faults if result.counts else ()
+    )
     longest_failover = max((seconds for seconds in failovers if seconds is not None), default=None)
     return replace(
         outcome,

@@ -12,21 +12,29 @@ the store may merely have stopped reaching the code with the bug.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
 from rashomon.harness.crash_points import ANY, files_of_point
+from rashomon.harness.diagnosis.activity import ActivityReader
 from rashomon.harness.diagnosis.cell_evidence import KEPT, format_size
+from rashomon.harness.diagnosis.count_table import count_run
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
+from rashomon.harness.diagnosis.fault_timeline import read_roles
 from rashomon.harness.diagnosis.held_rules import RULE_BY_NAME, explain_shortfall
 from rashomon.harness.explore.real.point_runs import with_more_points
 from rashomon.harness.explore.real.state import EarlierFinding, Purpose, RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import MIB, Counts
+from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.point_coverage import PointCoverage
+from rashomon.harness.report.run_directory import read_run_directory
 from rashomon.harness.text import counted, join_names
+from rashomon.harness.workloads import WORKLOADS
 
 _ATTEMPTS_PER_REPEAT = 2
 """An invocation gives up on a finding after this many attempts for each repeat that it needs, and goes on searching."""
@@ -80,6 +88,18 @@ class Rechecks:
         )
 
 
+def add_takeovers(finding: RealFinding, members: Sequence[str]) -> None:
+    """Count the takeovers in the stored run of a finding, if the version that saved the finding did not count them."""
+    with suppress(Exception):  # the files of a run may contain anything
+        run = read_run_directory(Path(finding.folder))
+        faults = find_injections(run.events)
+        activity = ActivityReader(WORKLOADS[finding.best.choice.workload], may_be_stale=False).read(run.events)
+        rows = count_run(activity, faults, read_roles(run.statuses, 0, faults), members).faults
+        if known := [row.takeovers for row in rows if row.takeovers is not None and row.kind in _own_kinds(finding)]:
+            finding.met = finding.met or Counts()
+            finding.met.by_name.setdefault(counts.TAKEOVERS, max(known))
+
+
 def _next_seed(earlier: EarlierFinding) -> int:
     """Return the seeds that have shown the finding, and then new ones."""
     best = earlier.finding.best
@@ -130,13 +150,13 @@ def _own_kinds(finding: RealFinding) -> list[str]:
     return planned if planned and not needs_no_fault else [NO_FAULT]
 
 
-def _lacking(finding: RealFinding, met: Counts) -> list[str]:
+def _lacking(finding: RealFinding, needed: Counts, met: Counts) -> list[str]:
     """Return phrases such as `no takeover` for what every run of a finding has had, and a repeat has not.
 
     Any partly written file suffices, unless the finding was absent without such files. A store that does not sync leaves
     holes by chance, and can no longer leave them once it has been fixed.
     """
-    needed, guarantee = finding.met or Counts(), finding.guarantee
+    guarantee = finding.guarantee
     excused = [name for name in _NOT_ALWAYS_MEASURED if name not in met.by_name]
     if finding.reduction.without_partial_writes != "absent":
         excused += counts.COUNT_BY_FILE_STATE.values()
@@ -172,8 +192,11 @@ def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
             return f"a new habit of the client could have hidden the finding. {rule.explain()}".rstrip(".")
     untested = [kind for kind in kinds if kind not in outcome.guarantees.passed_kinds(guarantee)]
     if not untested:
-        own = [met for kind, met in outcome.guarantees.met.items() if kind in kinds]
-        lacking = [] if kinds == [NO_FAULT] else _lacking(finding, Counts.total(own, of_one_run=True))
+        met = Counts.total([met for kind, met in outcome.guarantees.met.items() if kind in kinds], of_one_run=True)
+        needed = finding.met or Counts()
+        if met[counts.LEADER_HITS] and met.is_zero(counts.TAKEOVERS) and counts.TAKEOVERS not in needed.by_name:
+            return "no other replica took over, and it is unknown whether one did in the run of the finding"
+        lacking = [] if kinds == [NO_FAULT] else _lacking(finding, needed, met)
         return f"the faults met {join_names(lacking)}, unlike those of the finding" if lacking else ""
     shortfall = explain_shortfall(outcome.guarantees, guarantee, untested[0])
     return f'"{guarantee}" was not shown to hold under {join_names(untested)}. {shortfall}'.rstrip(". ")

@@ -22,6 +22,7 @@ from rashomon.harness.explore.real.choice import RunChoice, split_named
 from rashomon.harness.explore.real.earlier_formats import add_missing_damage, has_guessed_program_changed, read_state
 from rashomon.harness.explore.real.loaded_files import changed_files, directory_to_observe
 from rashomon.harness.explore.real.programs import digest_programs
+from rashomon.harness.explore.real.rechecks import add_takeovers
 from rashomon.harness.explore.real.relative_paths import relative_system
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.search import Search
@@ -240,6 +241,7 @@ def _carry_over(
             copy.subject, copy.best.choice = rebuilt
             copy.reduction.smaller = None
             copy.folder = str(directory.parent / Path(finding.folder).name)
+            add_takeovers(copy, subjects[copy.subject].cases[0].initial_members)
             known_points = earlier.known_points if finding.points else []
             carried.append(
                 EarlierFinding(

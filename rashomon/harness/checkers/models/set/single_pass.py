@@ -80,7 +80,7 @@ class SetChecker(SinglePassChecker):
             if statistics[name]
         )
         reads = "1 read was" if statistics["stale"] == 1 else f"{statistics['stale']} reads were"
-        late = f"; {reads} stale, by up to {max(stale):.3f} s" if stale else ""
+        late = f"; {reads} stale, the worst by at least {max(stale):.3f} s" if stale else ""
         return f"{statistics['added']} elements were added: {problems or 'none was lost or resurrected'}{late}"
 
     def check_key(self, history: KeyHistory) -> None:

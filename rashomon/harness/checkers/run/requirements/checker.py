@@ -3,7 +3,7 @@
 The statistics list every limit with its measurement, in the unit of the limit::
 
     {"limits": [{"key": "failover_seconds", "applies_to": "all", "limit": 3.0, "measured": 1.14, "verdict": "valid",
-                 "sentence": "the longest failover took 1.140 s"}]}
+                 "sentence": "the longest wait for a write after a fault took 1.140 s"}]}
 """
 
 from __future__ import annotations

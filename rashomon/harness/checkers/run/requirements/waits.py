@@ -104,7 +104,7 @@ def _old_leader_returned(run: ObservedRun, failover: Downtime) -> bool:
 
 
 class _Waits:
-    """Compares failovers or outages with a limit."""
+    """Compares waits with a limit. No sentence calls one a failover, because the old leader can end it too."""
 
     def __init__(self, run: ObservedRun, limit: RequiredLimit, writes: bool | None) -> None:
         self.index = CallIndex(run.calls, writes)
@@ -128,9 +128,8 @@ class _Waits:
         doubts += [f"{self._describe(period)}, {advice}" for period in periods if period.success is None]
         if doubts:
             return Assessment("unknown", doubts[0], measured)
-        return Assessment(
-            "valid", f"the longest {'failover' if longest.fault else 'outage'} took {measured:.3f} s", measured
-        )
+        name = f"wait for a {self.noun} after a fault" if longest.fault else "outage"
+        return Assessment("valid", f"the longest {name} took {measured:.3f} s", measured)
 
     def doubt_about_start(self, failover: Downtime) -> str | None:
         """Return why a failover that met the limit may really have taken longer, or None."""
@@ -138,7 +137,7 @@ class _Waits:
         if fault is None or (wait := self.index.wait_during_injection(failover)) <= self._limit_ns:
             return None
         return (
-            f"injecting {describe_fault(fault)} took {(fault.began - fault.begun_at) / 1e9:.3f} s, so the failover may "
+            f"injecting {describe_fault(fault)} took {(fault.began - fault.begun_at) / 1e9:.3f} s, so the wait may "
             f"have taken up to {wait / 1e9:.3f} s: use a less busy machine, or leave more time between the faults"
         )
 
@@ -181,7 +180,7 @@ class _Waits:
     def _describe(self, period: Downtime) -> str:
         if period.fault is None:
             return f"no {self.noun} succeeded for {self._length(period)} from {period.begin / 1e9:.3f} s on"
-        return f"the failover after {describe_fault(period.fault)} took {self._length(period)}"
+        return f"the wait for a {self.noun} after {describe_fault(period.fault)} took {self._length(period)}"
 
     def _violation(self, period: Downtime, count: int, measured: float) -> Assessment:
         calls = self.index.waiting_calls(period)
@@ -190,8 +189,7 @@ class _Waits:
             anomaly, headline = LONG_OUTAGE, f"No {self.noun} succeeded for {self._length(period)}"
             start = f"The outage began at {seconds(period.begin)}."
         else:
-            subject = "Failover" if self.noun == "write" else "Failover of reads"
-            anomaly, headline = SLOW_FAILOVER, f"{subject} took {self._length(period)}"
+            anomaly, headline = SLOW_FAILOVER, f"The wait for a {self.noun} took {self._length(period)}"
             start = f"At {seconds(period.begin)}, {describe_fault(period.fault)} took effect."
         lines = [
             f"{headline}, but the limit is {self._limit.value:g} s.",
@@ -200,7 +198,7 @@ class _Waits:
             self._describe_failures(failures),
             self._describe_end(period),
             self._timeout_hint(period, calls),
-            f"{count:,} {'failovers' if period.fault else 'outages'} were longer than the limit." if count > 1 else "",
+            f"{count:,} waits were longer than the limit." if count > 1 else "",
         ]
         longest = max(calls, key=lambda call: min(call.ended, period.end) - max(call.called, period.begin))
         proof = [*(failures[:1] or [longest]), *failures[-1:], *([period.success] if period.success else [])]
