@@ -274,7 +274,7 @@ class GuaranteeEvidence:
         if guarantee in _SEEN_IN_ORDER:
             return violated.isdisjoint((*_SEEN_BY_FINAL_READS, *_SEEN_IN_ORDER))
         if guarantee == REPLICAS_RECOVER:
-            return self._has_no_gap(lambda gap: gap.holder is not None and not gap.is_resurrection)
+            return self._has_no_gap(self._may_be_lag)
         if guarantee not in _SEEN_BY_FINAL_READS:
             return True
         has_wrong_data = RESULTS_CORRECT in violated or TRANSACTIONS_ISOLATED in violated
@@ -283,6 +283,14 @@ class GuaranteeEvidence:
         if guarantee == DELETES_KEPT:  # a store that has lost the write too looks as if it had kept the delete
             return WRITES_KEPT not in violated and self._has_no_gap(lambda gap: gap.write.f == DELETE)
         return self._has_no_gap(self._is_lost_write)
+
+    def _may_be_lag(self, gap: ReplicaGap) -> bool:
+        # n1: write 1   n3: final read -> null       n1 rejects all reads, so it may have the write that n3 never got
+        is_writer_read = any(
+            source.replica == gap.write.replica and times[-1] >= self._activity.final_reads_at
+            for source, times in self._activity.times_by_source.items()
+        )
+        return not gap.is_resurrection and (gap.holder is not None or not is_writer_read)
 
     def _is_lost_write(self, gap: ReplicaGap) -> bool:
         is_allowed = gap.may_be_conflict and not self._promises_current_reads

@@ -146,6 +146,12 @@ def test_the_final_reads_can_refute_a_guarantee_without_a_finding(final, lagging
     assert held(run) == EVERYTHING - hidden - {LIMITS_MET}
 
 
+def test_a_missing_write_may_be_lag_if_the_replica_that_took_it_was_not_read():
+    run = run_with("slow failover", {**KEPT, "c": None})
+    run.events = [event for event in run.events if (event.get("f"), event.get("replica")) != ("read", "n1")]
+    assert RECOVERY not in held(run)
+
+
 @pytest.mark.parametrize(("final", "is_held"), [({**KEPT, "a": 1}, True), ({**KEPT, "c": None}, False)])
 def test_with_stale_reads_a_write_may_lose_a_conflict_but_not_vanish(final, is_held):
     assert (WRITES in held(run_with("slow failover", final, "staleness"))) == is_held
