@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from rashomon.analysis.secrets import Secrets, looks_random
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.files import is_code
+from rashomon.harness.runs.product_version import VERSION_NUMBER
 from rashomon.harness.systems.start_lines.env_file import ENV_FILE, read_env_file
 from rashomon.secrets.redact import redact_known
 from rashomon.secrets.set_up import CONFIGURATION, existing_files, learn_description
@@ -100,7 +101,8 @@ def _is_unusual(word: str) -> bool:
 def _unmarked_secrets(name: str, content: str) -> Iterator[str]:
     """Yield the words that may be credentials without a name: those of a file with nothing else, and unusual ones."""
     words = content.split()
-    if len(words) <= _MAX_WORDS_OF_KEY_FILE and len(words) == len(content.strip().splitlines()):
+    is_version = VERSION_NUMBER.match(content.removeprefix("v")) and not _is_unusual(content.strip())
+    if len(words) <= _MAX_WORDS_OF_KEY_FILE and len(words) == len(content.strip().splitlines()) and not is_version:
         yield from (part for word in words for part in (word, word.rpartition(":")[2]))
     settings = _without_syntax(name, _COMMENT.sub("", content))
     yield from (word for word in _WORD.findall(settings) if len(word) >= _MIN_UNMARKED_LENGTH and _is_unusual(word))

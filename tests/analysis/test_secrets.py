@@ -85,3 +85,13 @@ def test_the_name_of_a_product_is_no_hint_at_a_credential(tmp_path, name, is_sho
     (tmp_path / name).write_text("port 6379")
     (file,) = read_named_files(f"server {name}", tmp_path, "", [], Secrets())
     assert bool(file.text) == is_shown
+
+
+@pytest.mark.parametrize(
+    ("content", "shown"), [("1.1-fixed", "1.1-fixed"), ("v2.0.1", "v2.0.1"), ("1.1swordfish", "***")]
+)
+def test_a_file_with_only_a_version_is_no_key_file(tmp_path, content, shown):
+    (tmp_path / "VERSION").write_text(f"{content}\n")
+    secrets = Secrets()
+    read_named_files({"version": "cat VERSION"}, tmp_path, "", [], secrets)
+    assert secrets.hide(content) == shown
