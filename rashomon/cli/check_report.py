@@ -116,6 +116,6 @@ def _command(context: click.Context) -> str:
     for parameter in context.command.params:
         name = parameter.name or ""
         if name not in _OPTIONS_OF_OUTPUT and context.get_parameter_source(name) is ParameterSource.COMMANDLINE:
-            value = context.params[name]
-            words += [parameter.opts[0]] if value is True else [parameter.opts[0], str(value)]
+            for value in context.params[name] if parameter.multiple else [context.params[name]]:
+                words += [parameter.opts[0]] if value is True else [parameter.opts[0], str(value)]
     return shlex.join(words)

@@ -66,6 +66,12 @@ def test_a_table_gets_the_proof_and_no_sections_of_a_run():
     assert page.data["findings"][0]["rows"] == [0, 1, 2]
 
 
+@pytest.mark.slow
+def test_the_command_on_the_page_repeats_an_option_for_each_value():
+    page = report_of(STALE, "--means", "GONE=null", "--means", "BUSY=fail")
+    assert "rashomon check history --means GONE=null --means BUSY=fail" in page.text
+
+
 def test_a_jepsen_history_without_times_shows_lines_and_its_text_stays_text():
     page = report_of(JEPSEN)
     assert "line 4 - 5" in page.text and ".000 s" not in page.text and "Throughput" not in page.text
