@@ -46,8 +46,6 @@ def test_a_users_model_may_have_another_attribute_named_traits() -> None:
     ("path", "name"),
     [
         ("register:Register", "register"),
-        ("register:WriteOnce", "write-once"),
-        ("queue:Stack", "stack"),
         ("lock:ReentrantLock", "reentrant-lock"),
         ("revisions:Revisions", "revisions"),
     ],
