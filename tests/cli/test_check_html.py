@@ -68,8 +68,11 @@ def test_a_table_gets_the_proof_and_no_sections_of_a_run():
 
 @pytest.mark.slow
 def test_the_command_on_the_page_repeats_an_option_for_each_value():
-    page = report_of(STALE, "--means", "GONE=null", "--means", "BUSY=fail")
-    assert "rashomon check history --means GONE=null --means BUSY=fail" in page.text
+    history = (
+        "process,f,value,result,call,return\n0,read,,GONE,0,1\n0,read,,ABSENT,2,3\n0,write,1,,4,5\n0,read,,1,6,7\n"
+    )
+    page = report_of(history, "--means", "GONE=null", "--means", "ABSENT=null")
+    assert "rashomon check history --means GONE=null --means ABSENT=null" in page.text
 
 
 def test_a_jepsen_history_without_times_shows_lines_and_its_text_stays_text():
