@@ -33,7 +33,7 @@ from rashomon.cli.output.real_coverage import (
     describe_recheck,
     describe_unused_faults,
 )
-from rashomon.cli.output.real_findings import FindingPrinter, describe_trial, repeat_command
+from rashomon.cli.output.real_findings import FindingPrinter, describe_example, repeat_command
 from rashomon.cli.output.real_progress import describe_failures
 from rashomon.cli.output.real_runs import SearchPrinter
 from rashomon.cli.output.terminal import console, print_indented, print_plain
@@ -51,7 +51,6 @@ from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumpt
 from rashomon.harness.explore.real.runner import SearchRunner
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, make_subjects
-from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
 from rashomon.harness.outcome import CommandOutcome, Tally
@@ -402,7 +401,7 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
     for number in state.worst_first():
         finding = state.findings[number]
         lines = [
-            f"in {describe_trial(search, Trial('shape', finding.subject, finding.best.choice))}",
+            describe_example(search, finding),
             *stored_proof(finding.folder, finding.sentence, None if finding.is_final else finding.proof),
         ]
         if not finding.is_final:

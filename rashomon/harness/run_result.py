@@ -298,7 +298,7 @@ class RunResult:
     checks: list[CheckResult] = field(default_factory=list)
     """The result of each checker, with its verdict, findings and statistics."""
     findings_total: int = 0
-    """The total number of findings from all checkers."""
+    """The number of findings. A proof that several checkers report counts once."""
     faults: FaultCounts | None = None
     """How many faults were injected, and for how many of them an effect was measured."""
     audit: list[str] = field(default_factory=list)

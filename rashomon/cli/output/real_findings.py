@@ -123,10 +123,7 @@ class FindingPrinter:
         else:
             out.print()
             print_cause(out, _title(number).strip(), finding)
-            best = finding.best
-            example = replace(best.choice, seed=best.showed[-1]) if best.showed else best.choice
-            description = describe_trial(self._search, Trial("shape", finding.subject, example))
-            print_indented(out, f"  in {escape(description)}", "    ")
+            print_indented(out, f"  {escape(describe_example(self._search, finding))}", "    ")
             parts = [finding.reproduction]
             parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
             parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
@@ -163,6 +160,13 @@ def repeat_command(search: Search, number: int, directory: Path, campaign: Path)
         # The user's classes are in the directory of the original campaign.
         return f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"
     return command
+
+
+def describe_example(search: Search, finding: RealFinding) -> str:
+    """Name the run from which a finding is reported."""
+    best = finding.best
+    example = replace(best.choice, seed=best.showed[-1]) if best.showed else best.choice
+    return f"in {describe_trial(search, Trial('shape', finding.subject, example))}"
 
 
 def describe_trial(search: Search, trial: Trial) -> str:

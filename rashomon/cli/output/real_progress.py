@@ -92,7 +92,8 @@ def print_outcome(
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
     if outcome.flow_findings or (trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation"):
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
-    elif not (outcome.was_announced and outcome.verdict == "violation"):
+    elif not (outcome.was_announced and outcome.verdict == "violation" and LOSSES.isdisjoint(outcome.anomalies)):
+        # An announcement precedes the final reads, so it cannot have reported a loss.
         print_indented(out, f"  {verdict}: {escape(first_line(outcome.reason))}", "    ")
     if (
         trial.purpose == "step"

@@ -169,7 +169,8 @@ def _print_reason(
     _print_line(out, lost, "red", brief=not verbose)
     _print_line(out, result.rests_on and f"based on {result.rests_on}", brief=not verbose)
     _print_line(out, silent_sentence(result), "yellow")
-    if allowed := dict.fromkeys(finding.anomaly for finding in result.allowed):
+    # In a run that mixes levels, a violation can have the name of an anomaly that a weaker level allows.
+    if verdict != "violation" and (allowed := dict.fromkeys(finding.anomaly for finding in result.allowed)):
         _print_line(out, f"anomalies that this isolation level allows: {', '.join(allowed)}")
     for caveat in result.caveats if verbose else join_outages(result.caveats):
         _print_line(out, caveat, "yellow", brief=not verbose)

@@ -251,6 +251,17 @@ def identity_of(finding: Finding) -> tuple[object, ...]:
     return finding.anomaly, *(operation["index"] for operation in finding.operations)
 
 
+def distinct_findings(checks: Iterable[CheckResult]) -> list[int]:
+    """Return the positions of the checks' findings, except those that repeat the proof of an earlier checker."""
+    checker_by_proof: dict[str, str] = {}
+    return [
+        position
+        for position, finding in enumerate(finding for check in checks for finding in check.findings)
+        if checker_by_proof.setdefault(f"{finding.anomaly} {finding.operations or finding.sentence}", finding.checker)
+        == finding.checker
+    ]
+
+
 _MAX_SIMPLE_VALUE_LENGTH = 12
 
 

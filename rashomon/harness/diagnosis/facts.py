@@ -59,6 +59,7 @@ def _guess_omission(proof: Sequence[_Operation]) -> Omission | None:
     """Return the last operation of a proof that lacks an earlier change, with the last such change.
 
     write 1   write 2   read -> 1 (n2)   read -> 2 (n1)         n2 lacks the write of 2, and n1 lacks nothing
+    write 1 (outcome unknown)   write 2   read -> 1   read -> 2     either read may be wrong, so none is named
     """
     complete = (operation for operation in proof if type(operation.get("index")) is type(operation.get("call")) is int)
     operations = sorted(complete, key=lambda operation: operation["call"], reverse=True)
@@ -68,9 +69,11 @@ def _guess_omission(proof: Sequence[_Operation]) -> Omission | None:
         earlier = [operation for operation in succeeded if _precedes(operation, read)]
         sources = [change for change in changes if _shows(read, change)]
         overwrites = [source for source in sources if str(source.get("f")) in OVERWRITES]
+        signs = [[other for other in earlier if other is source or _shows(other, source)] for source in overwrites]
         for change in changes:
             has_effect = change in earlier or any(_shows(witness, change) for witness in earlier)
-            if has_effect and change not in sources and not any(_precedes(change, source) for source in overwrites):
+            is_newer = all(any(_precedes(sign, change) for sign in own) for own in signs)
+            if has_effect and is_newer and change not in sources:
                 value = change.get("value")
                 return Omission(read.get("replica"), read["index"], change["index"], value, change.get("replica"))
     return None

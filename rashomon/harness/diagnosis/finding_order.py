@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_rank
+from rashomon.harness.checkers.result import distinct_findings
 from rashomon.harness.checkers.text.finding_lines import is_invariant
 from rashomon.harness.run_result import RunResult
 
 
 def worst_first(result: RunResult) -> list[int]:
-    """Return the indexes of a run's findings, beginning with the worst.
+    """Return the indexes of a run's distinct findings, beginning with the worst.
 
     One finding for each kind of damage precedes the others, so that a shortened list still shows every kind. Violated
     invariants keep their places, because they explain the other findings instead of competing with them.
@@ -22,6 +23,7 @@ def worst_first(result: RunResult) -> list[int]:
         guarantee = damage.guarantee if damage else guarantee_of(anomaly)
         return damage is None, severity_rank(guarantee), anomaly not in LOSSES
 
-    movable = [index for index, finding in enumerate(findings) if not is_invariant(finding.checker)]
+    places = distinct_findings(result.checks)
+    movable = [index for index in places if not is_invariant(findings[index].checker)]
     index_by_place = dict(zip(movable, sorted(movable, key=rank), strict=True))
-    return [index_by_place.get(place, place) for place in range(len(findings))]
+    return [index_by_place.get(place, place) for place in places]

@@ -13,6 +13,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
 
+from rashomon.harness.checkers.result import distinct_findings
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.files import locked, write_atomically
@@ -146,18 +147,17 @@ def _test_case(campaign: str, name: str, seconds: float, properties: dict[str, s
 
 
 def _explanation(run: RunResult) -> list[str]:
-    sentences = [plain_text(finding.sentence, 2000) for finding in run.findings]
+    findings = list(map(run.findings.__getitem__, distinct_findings(run.checks)))
+    sentences = [plain_text(finding.sentence, 2000) for finding in findings]
     is_first_finding = sentences[:1] == [run.reason]  # the reason is then listed below, with the other findings
     reason = "" if is_first_finding or (run.error and run.error in run.reason and not run.findings) else run.reason
     limits = plain_text(limits_sentence(run), 2000)
     lines = [line for line in (run.error, reason, run.gone, silent_sentence(run), limits) if line]
-    for finding, sentence in zip(run.findings, sentences, strict=True):
+    for finding, sentence in zip(findings, sentences, strict=True):
         text = split_finding(finding.checker, plain_text(finding.anomaly), sentence)
         lines += [f"- {text.headline}", *(f"  {detail}" for detail in text.details)]
         if finding.cause:
             lines.append(f"  Cause: {plain_text(finding.cause)}.")
         if finding.explanation:
             lines += [f"  {plain_text(line)}" for line in finding.explanation.sentences]
-    if run.findings_total > len(run.findings):
-        lines.append(f"- and {run.findings_total - len(run.findings)} more findings")
     return [*lines, *(f"note: {note}" for note in flow_notes(run))]

@@ -15,7 +15,7 @@ from types import NoneType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict, distinct_findings
 from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.earlier_formats import translate_results
@@ -60,12 +60,13 @@ def parse_results(directory: Path, stored: Mapping[str, Any], spec: Mapping[str,
 
 def _complete(result: RunResult, is_stored: bool) -> RunResult:
     """Supply what damaged results and those of earlier versions lack."""
-    changes: dict[str, Any] = {"checks": with_facts(result.checks)}
+    changes: dict[str, Any] = {
+        "checks": with_facts(result.checks),
+        "findings_total": len(distinct_findings(result.checks)),
+    }
     if not result.reason:
         unchecked = "The run ended before its history was checked, so there is no verdict."
         changes["reason"] = "No reason was recorded." if is_stored else unchecked
-    if result.findings_total < len(result.findings):
-        changes["findings_total"] = len(result.findings)
     if result.verdict == "violation" and not result.anomalies:
         changes["anomalies"] = anomalies_of(result.checks)
     if result.verdict == "valid" and result.interrupted:

@@ -100,5 +100,6 @@ def _describe_finding(run: RunResult, index: int | None) -> Iterator[str]:
     yield from (f"  {line}" for line in (*text.details, *render_bars(finding.operations[:_MAX_SHOWN_OPERATIONS])))
     if (hidden := len(finding.operations) - _MAX_SHOWN_OPERATIONS) > 0:
         yield f"  (and {hidden:,} more in the report)"
+    yield from filter(None, [finding.cause and f"Cause: {finding.cause}.", run.gone])
     if (more := run.findings_total - 1) > 0:
         yield f"({counted(more, 'more finding')} in the report)"

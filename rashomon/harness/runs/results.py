@@ -21,7 +21,7 @@ from rashomon.harness.campaign.checks import check_options, checker_names
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of
 from rashomon.harness.campaign.unsent_operations import describe_unsent_operations
 from rashomon.harness.checkers.checker import run_checker
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.result import CheckResult, distinct_findings
 from rashomon.harness.checkers.run.availability import Availability
 from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, UNDECLARED_MODEL, Circumstances, decide
 from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors
@@ -203,7 +203,7 @@ class RunRecord:
             client_errors=self.errors[:_MAX_ERROR_KINDS],
             log_warnings=self.log_warnings,
             checks=self.checks,
-            findings_total=sum(len(check.findings) for check in self.checks),
+            findings_total=len(distinct_findings(self.checks)),
             faults=count_faults(self.injections),
             audit=self.audit,
             notes=[*self.notes, *(doubts if verdict == "violation" else ())],

@@ -395,3 +395,29 @@ def test_a_stale_read_is_temporary_if_its_replica_shows_an_earlier_write_again(r
     lines = run.lines()
     assert (lines[0] == "n1 restarted, and temporarily answered from an older state") == is_temporary
     assert lines[-1].endswith("That was temporary: n1 returned the write or a newer value at 8.510 s.") == is_temporary
+
+
+def test_no_value_is_called_older_if_either_read_may_be_wrong(run):
+    run.write(2000, "n1", 1_000_021, end=2900, type="info")
+    run.write(3000, "n1", NEW)
+    run.read(3100, "n3", 1_000_021)
+    run.read(3300, "n1", NEW)
+    (finding,) = run.checks()[0].findings
+    assert (finding.anomaly, finding.omission, finding.explanation.cause) == ("order reversed", None, "")
+
+
+def test_a_replica_that_fetches_the_value_for_a_later_read_had_only_not_received_it_yet(run):
+    run.write(3000, "n1", NEW)
+    run.read(3300, "n3", OLD)
+    run.read(5000, "n3", NEW)
+    run.message(5003, "n3", "n1", {}, "/fetch/k0.0", response={"value": NEW})
+    assert run.lines()[2].startswith(f"n3 had not received {NEW} by 3.310 s")
+
+
+def test_an_early_acknowledgment_is_no_cause_if_the_reader_may_have_had_the_write(run):
+    run.write(3000, "n1", NEW)
+    run.message(3100, "n1", "n3", {"snapshot": "Zm9v" * 2000}, "/snapshot")
+    run.read(3300, "n3", OLD)
+    cause, _, route, *_ = run.lines()
+    assert "may have hidden it" in route
+    assert cause == ""

@@ -6,14 +6,17 @@ import html
 import json
 import threading
 from dataclasses import replace
+from datetime import UTC, datetime
 
 import pytest
 
+from rashomon.cli.explore_real import _summarize
 from rashomon.cli.output.real_progress import describe_finding, result_of
 from rashomon.cli.output.terminal import console
 from rashomon.cli.output.verdict import print_verdict
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers import result as result_module
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.diagnosis import causes
 from rashomon.harness.diagnosis.damage import find_damage
@@ -22,12 +25,16 @@ from rashomon.harness.diagnosis.explanation.path_cause import FoundCause
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.history.faults import find_injections
+from rashomon.harness.report import make_report
 from rashomon.harness.report.headline import read_shown_findings
-from rashomon.harness.report.run_directory import RunDirectory, read_run_directory
+from rashomon.harness.report.junit import case_of_run
+from rashomon.harness.report.run_directory import RunDirectory, read_results, read_run_directory
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.recorded_traffic import MILLISECOND, ScriptedCluster
 from tests.support.specs import spec_of
+from tests.support.sql_histories import checked, lost_update
 from tests.support.staged_search import StagedSearch
 
 PARTITIONS = [{"partition": {"every_seconds": 3, "first_seconds": 1, "for_seconds": 2}}]
@@ -172,3 +179,62 @@ def test_failed_starts_and_values_of_other_keys_do_not_depend_on_a_sentence(tmp_
     ]
     replace_sentences(monkeypatch)
     assert examine() == expected
+
+
+def junit_lines(staged):
+    """Return the lines that the JUnit file of a search has for its first finding."""
+    search = staged.search
+    return _summarize("title", search, [search.state.tally(0)], staged.directory, staged.directory).sections[0].lines
+
+
+def test_the_junit_file_of_a_search_names_the_seed_of_its_proof(tmp_path):
+    staged = StagedSearch(tmp_path)
+    staged.add_stale_read()
+    staged.search.state.findings[0].best.showed.append(4242)
+    assert "seed 4242 " in junit_lines(staged)[0]
+
+
+def test_the_junit_file_of_a_search_names_the_cause(tmp_path):
+    staged = StagedSearch(tmp_path)
+    run = staged.add_stale_read(cause="n3 answered from its own copy")
+    write_results(read_run_directory(run).results)  # with the diagnosis
+    assert "Cause: n3 answered from its own copy." in junit_lines(staged)
+
+
+def outputs_of_checks(checks, directory, capsys):
+    """Return the stored result of a run with these checks, and what the terminal, the page and JUnit show of it."""
+    write_results(RunRecord(spec_of(minimum_operations=0), directory, datetime.now(UTC), checks=checks).results())
+    result = read_results(directory, [])
+    print_verdict(console(), result)
+    return result, capsys.readouterr().out, make_report(directory)[0].read_text(), case_of_run(result)[-1].text
+
+
+def test_a_proof_that_two_checkers_report_is_counted_and_shown_once(tmp_path, capsys):
+    def check(checker, *numbers):
+        dequeue = {"process": 1, "f": "dequeue", "value": None, "type": "ok", "call": 1, "return": 2}
+        findings = [
+            Finding(checker, "dequeued twice", "It came twice.", "q", [{**dequeue, "index": number}])
+            for number in numbers
+        ]
+        return CheckResult(checker, "violation", "", findings)
+
+    checks = [check("linearizable", 1, 2), check("queue", 2, 3)]
+    result, terminal, page, junit = outputs_of_checks(checks, tmp_path, capsys)
+    assert json.loads((tmp_path / "results.json").read_text())["findings_total"] == result.findings_total == 3
+    assert "3 findings" in terminal and "3 findings" in page
+    assert page.count('<details class="finding"') == junit.count("- It came twice.") == 3
+
+
+def test_the_summary_of_a_violation_does_not_call_the_same_anomaly_allowed(tmp_path, capsys):
+    check = replace(checked(lost_update("x@rr")), allowed=checked(lost_update("x@rc")).allowed)
+    _, terminal, page, _ = outputs_of_checks([check], tmp_path, capsys)
+    assert "allows" not in terminal + page.partition("</header>")[0]
+    assert "The level was read committed." in page.partition('<section id="allowed"')[2]
+
+
+def test_similar_findings_without_a_cause_are_not_said_to_share_one(tmp_path, capsys):
+    findings = [
+        Finding("linearizable", "value from nowhere", "It is not of this key.", key, other_key="z") for key in "xy"
+    ]
+    _, _, page, _ = outputs_of_checks([CheckResult("linearizable", "violation", "", findings)], tmp_path, capsys)
+    assert "1 more like this" in page

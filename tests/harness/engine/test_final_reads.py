@@ -236,7 +236,7 @@ def test_transactions_that_stay_missing_are_lost_though_they_are_serializable(tm
     run = Run(spec_for(tmp_path, LoadsItsDataLate, workload, options="{seconds: 1000}", more=checks))
     result = run.results["isolation"]
     assert (result.verdict, [finding.anomaly for finding in result.findings]) == ("violation", ["lost write"])
-    assert "transactions satisfy serializable" in result.sentence
+    assert "serializable" in result.statistics["demand"] and "satisfy" not in result.sentence
     assert "on n1" in result.findings[0].sentence
     assert run.seconds >= RECOVERY_SECONDS
 

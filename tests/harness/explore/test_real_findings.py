@@ -189,3 +189,12 @@ def test_a_run_that_changes_the_cause_of_a_finding_says_so(search, tmp_path):
         ["finding 1 is now: lost write: only n1 had it"]
     )
     assert printed_after("same cause", FEW_COPIES, "only n2 had it") == snapshot(["same as finding 1: lost write"])
+
+
+def test_a_loss_is_printed_although_an_earlier_violation_of_its_run_was_announced(search):
+    trial = trial_of(search, "the leader is isolated")
+    outcome = replace(violation(LOST), reason="A write was lost.", was_announced=True)
+    search.record(trial, outcome)
+    out = Console(file=io.StringIO(), width=200)
+    print_outcome(out, search.state, trial, outcome, {})
+    assert out.file.getvalue().startswith("  violation: A write was lost.\n")

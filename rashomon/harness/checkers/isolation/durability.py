@@ -113,6 +113,28 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
     return missing
 
 
+def find_first_miss(history: Sequence[Event], write: MissingWrite) -> FinalRead | None:
+    """Return the earliest read before the final reads that shows that the writer's replica had lost an append for good.
+
+    append 1   read -> []   append 2   read -> [2]   (kill)   final read -> [2]
+
+    The first read may only be stale. The second has a later append, so the loss precedes the kill.
+    """
+    first, later_elements = None, set()
+    earlier_events = history[: final_reads_begin(history)]
+    for transaction in pair_events(earlier_events, lambda other: precedes(write.transaction, other)).operations:
+        for f, key, value in transaction.result if transaction.type == "ok" and transaction.f == TRANSACTION else ():
+            if key != write.key:
+                continue
+            if f == "append":
+                later_elements.add(canonical(value))
+            elif canonical(write.value) in _elements(value):
+                first = None
+            elif transaction.replica == write.transaction.replica and later_elements & _elements(value):
+                first = first or FinalRead(transaction, value)
+    return first
+
+
 def keys_with_unseen_appends(history: Iterable[Event]) -> list[str]:
     """Return the keys with an acknowledged append that a later read lacked, and that no read has returned since."""
     unseen: dict[str, dict[Hashable, bool]] = {}

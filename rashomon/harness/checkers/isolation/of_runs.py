@@ -12,7 +12,7 @@ from pydantic import Field, ValidationError, field_validator
 
 from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits, run_checker
 from rashomon.harness.checkers.isolation.checker import STRONGEST, check_list
-from rashomon.harness.checkers.isolation.durability import MissingWrite, find_missing_writes
+from rashomon.harness.checkers.isolation.durability import MissingWrite, find_first_miss, find_missing_writes
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.isolation.requirement import RequiredLevel
 from rashomon.harness.checkers.isolation.sql_parts import sql_transactions
@@ -36,6 +36,7 @@ from rashomon.harness.yaml_document import problem_error
 from rashomon.node.registry import unknown_name
 
 _NO_LEVEL_NAMED = "neither the campaign nor the system's option `isolation` specifies a known level"
+_LOST = "the final reads show that acknowledged writes were lost"
 _NOUNS = {"append": "append", "w": "write"}
 
 
@@ -112,7 +113,7 @@ class Isolation(Checker):
             missing = find_missing_writes(history) if durability else []
         except (BadInput, BadHistory) as error:
             return CheckResult(self.name, "unknown", str(error))
-        result = _with_missing_writes(result, missing, silent_replicas(history))
+        result = _with_missing_writes(result, missing, history)
         reason = (self.options.reason or "the campaign specifies that level") if level else _NO_LEVEL_NAMED
         requirement = RequiredLevel.from_name(level).describe(reason, is_run=durability)
         if sql and not level:
@@ -155,10 +156,10 @@ def with_lost_writes_of_run(result: CheckResult, path: Path) -> CheckResult:
     if not any(write.may_be_lost for write in missing):
         return result
     violations = [finding for finding in result.findings if finding not in result.allowed]
-    return _with_missing_writes(replace(result, findings=violations), missing, silent_replicas(history))
+    return _with_missing_writes(replace(result, findings=violations), missing, history)
 
 
-def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], silent: Sequence[str]) -> CheckResult:
+def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], history: Sequence[Event]) -> CheckResult:
     """Add the writes that the final reads found on no replica to a result. If there are any, the verdict is not `valid`."""
     lost = [write for write in missing if write.is_lost]
     if not lost:
@@ -182,17 +183,22 @@ def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], s
     return replace(
         result,
         verdict="violation",
-        sentence=f"the final reads show that acknowledged writes were lost; {result.sentence}",
-        findings=[_finding(lost[0], silent), *map(marked, result.findings)],
+        sentence=_LOST if result.verdict == "valid" else f"{_LOST}; {result.sentence}",
+        findings=[_finding(lost[0], history), *map(marked, result.findings)],
         allowed=[other for other in result.allowed if writers.isdisjoint(shown["index"] for shown in other.operations)],
         statistics={**result.statistics, "gone": lost_operation_statistics(losses)},
         gone=describe_lost_operations(losses),
     )
 
 
-def _finding(write: MissingWrite, silent: Sequence[str]) -> Finding:
-    """Return the finding of a lost write: its transaction, and the last read of its key on each replica."""
-    transactions = [write.transaction, *(read.transaction for read in write.reads), *write.older_writers]
+def _finding(write: MissingWrite, history: Sequence[Event]) -> Finding:
+    """Return the finding of a lost write: its transaction, and the last read of its key on each replica.
+
+    If an earlier read shows the loss, the finding's operations end with that read, so that no later fault is suspected.
+    """
+    first_miss = find_first_miss(history, write)
+    reads = [first_miss, *write.reads] if first_miss else write.reads
+    transactions = [write.transaction, *(read.transaction for read in reads), *write.older_writers]
     names = {transaction: f"T{number}" for number, transaction in enumerate(transactions, 1)}
 
     def location(transaction: HistoryOperation) -> str:
@@ -210,15 +216,19 @@ def _finding(write: MissingWrite, silent: Sequence[str]) -> Finding:
     lines.append(
         f"{introduce(write.transaction)} {verb} {seen(write.value)} to {single_line(write.key)} and was acknowledged."
     )
-    lines += [f"{introduce(read.transaction)} read {seen(read.result)}." for read in write.reads]
+    lack = f", without {seen(write.value)}" if write.f == "append" else ""
+    lines += [f"{introduce(read.transaction)} read {seen(read.result)}{lack}." for read in reads]
+    silent = silent_replicas(history)
     where = f"none of the replicas that responded ({', '.join(silent)} did not respond)" if silent else "no replica"
     lines.append(f"The repeated final reads found the write on {where}.")
     sentence = "\n".join(lines)
+    omission = replace(Omission.of(write.transaction, (first_miss or reads[-1]).transaction), value=write.value)
+    if first_miss:
+        transactions, omission = transactions[:2], replace(omission, final_read=reads[-1].transaction.index)
     shown = [
         {**transaction.as_json(), "name": names[transaction], "before": [], "place": round_times(location(transaction))}
         for transaction in sorted(transactions, key=lambda transaction: transaction.began)
     ]
-    omission = replace(Omission.of(write.transaction, write.reads[-1].transaction), value=write.value)
     end = max(operation["return"] for operation in shown)
     return Finding(Isolation.name, "lost write", sentence, None, shown, end, omission=omission)
 

@@ -98,8 +98,11 @@ def _verb_phrase(operation: HistoryOperation) -> str:
 
 
 def seen(value: Any) -> str:
-    """Format a value that was read. A long value is shortened in the middle, because appended values differ at the end."""
-    return shorten(show(value, 10**9), _MAX_LENGTH, end=_MAX_LENGTH - 15)
+    """Format a value that was read. A long value keeps its end, where appended values differ, and a list whole elements."""
+    text = show(value, 10**9)
+    if isinstance(value, list) and len(text) > _MAX_LENGTH and (end := text[-_MAX_LENGTH + 4 :].partition(", ")[2]):
+        return f"[..., {end}"
+    return shorten(text, _MAX_LENGTH, end=_MAX_LENGTH - 15)
 
 
 DELETED_KEY_RETURNED = "A deleted key came back."

@@ -131,6 +131,8 @@ def _would_majority_have_helped(path: WritePath) -> bool:
     if path.is_lost:
         has_stopped = path.value.traffic.first_stop(path.origin, path.origin_ns, _END_NS) is not None
         return (has_stopped or _was_deposed(path)) and (path.is_source_known or not path.is_majority(copies))
+    if not path.lacks(path.source, path.read.call_ns):  # a message may have hidden a copy
+        return False
     # A majority would not have included a reader that was cut off.
     return is_origin_isolated or not path.run.timeline.is_isolated(
         path.source, path.peers, path.origin_ns, path.read.call_ns

@@ -9,6 +9,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 
 from rashomon.harness.checkers.result import MessageExplanation
@@ -73,6 +74,9 @@ def _describe_route(path: WritePath) -> tuple[str, list[SentMessage]]:
     update = path.update(node)
     if path.takeover and not path.lacks(node, path.read_end_ns):
         update = replace(update, read_ns=min(path.takeover.noticed_ns, path.read_end_ns), is_before_read=True)
+    elif node not in path.since_by_holder:  # it may have fetched the value for a later read
+        reads = path.run.values.reads_of(path.missed.tracer, math.inf)
+        update = replace(update, is_before_read=any(read.replica == node for read in reads))
     if mentions and node not in holders:
         first = mentions[0]
         sentences.append(
