@@ -13,7 +13,7 @@ from rashomon.cli.output.real_coverage import describe_kinds, describe_left_out
 from rashomon.cli.output.story import print_crash_evidence
 from rashomon.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain
 from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_KEPT
-from rashomon.harness.checkers.result import CheckResult, MessageExplanation
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import BadInput
@@ -138,25 +138,24 @@ def _print_findings_of_run(
 
 def describe_finding(finding: RealFinding, result: RunResult) -> str:
     """Return the anomalies of a finding and their cause, as the result of the finding's run shows it."""
-    cause = result.findings[finding.proof].cause if finding.proof < len(result.findings) else ""
+    proof = _explained_proof(finding, result)
     shown = {damage.anomaly for damage in result.guarantees.damage} if result.guarantees else set()
     own = [name for name in finding.anomalies if name in shown] or finding.anomalies
     others = ", ".join(name for name in finding.anomalies if name not in own)
-    text = ", ".join(own) + (f": {cause}" if cause and finding.isolation is None else "")
+    text = ", ".join(own) + (f": {proof.cause}" if proof and proof.cause else "")
     return f"{text} (other runs also showed: {others})" if others else text
 
 
-def _explanation_of(finding: RealFinding, result: RunResult) -> MessageExplanation | None:
-    has_steps = finding.isolation is not None  # the step is the cause
-    return (
-        result.findings[finding.proof].explanation if finding.proof < len(result.findings) and not has_steps else None
-    )
+def _explained_proof(finding: RealFinding, result: RunResult) -> Finding | None:
+    """Return the proof of a finding, unless a step of a request is its cause."""
+    return result.findings[finding.proof] if finding.proof < len(result.findings) and not finding.isolation else None
 
 
 def print_cause(out: Console, label: str, finding: RealFinding) -> None:
     """Print `label` (Rich markup), the anomalies and their cause, followed by the path of the value in the finding's run."""
     result = result_of(finding)
-    explanation = _explanation_of(finding, result)
+    explained = _explained_proof(finding, result)
+    explanation = explained.explanation if explained else None
     title = describe_finding(finding, result)
     print_indented(out, f"{label}: {escape(title)}", "    ")
     proof = [finding.sentence] if not (explanation and explanation.replaces_proof) else []

@@ -12,7 +12,7 @@ import math
 import re
 from collections.abc import Hashable
 from operator import index
-from typing import Any, TypeGuard
+from typing import Any
 
 from rashomon.harness.text import shorten
 
@@ -214,12 +214,3 @@ def as_integer(value: Any) -> int | None:
     """Return the value truncated to an integer if it is a finite number, and None otherwise."""
     number = as_number(value)
     return None if number is None else int(number)
-
-
-def is_transaction(value: object) -> TypeGuard[list[list[Any]]]:
-    """Return whether a value is a list of steps such as `["r", "x", null]`."""
-    return (
-        isinstance(value, list)
-        and bool(value)
-        and all(isinstance(step, list) and len(step) == 3 and isinstance(step[0], str) for step in value)
-    )

@@ -144,9 +144,7 @@ def _has_cycle_with_one_rw(edges: Edges, nodes: int, budget: Budget) -> bool:
     """Maps the target of each rw edge to the sources of the rw edges that lead there."""
     for source, target in zip(edges.source[is_rw].tolist(), edges.target[is_rw].tolist(), strict=True):
         sources_of.setdefault(target, []).append(source)
-    after: list[list[int]] = [[] for _ in range(nodes)]
-    for source, target in zip(others.source.tolist(), others.target.tolist(), strict=True):
-        after[source].append(target)
+    after = others.successors(nodes)
     order = topological_order(after, np.bincount(others.target, minlength=nodes).tolist())
     heads = list(sources_of)
     for first in range(0, len(heads), _BITS):

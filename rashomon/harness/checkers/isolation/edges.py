@@ -70,6 +70,13 @@ class Edges(NamedTuple):
         """Return the edges for which the mask `chosen` is true."""
         return Edges(*(column[chosen] for column in self))
 
+    def successors(self, nodes: int) -> list[list[int]]:
+        """Return the targets of the edges of each node."""
+        after: list[list[int]] = [[] for _ in range(nodes)]
+        for source, target in zip(self.source.tolist(), self.target.tolist(), strict=True):
+            after[source].append(target)
+        return after
+
 
 def make_edges(
     source: Numbers, target: Numbers, kind: int, step: Numbers | int = NOWHERE, choice: Numbers | int = 0

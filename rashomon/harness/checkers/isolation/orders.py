@@ -85,9 +85,7 @@ def topological_positions(edges: Edges, nodes: int, transactions: int, budget: B
     """
     certain = edges.where(edges.choice == 0)
     budget.reserve((len(certain.source) + nodes) * BYTES_PER_PYTHON_EDGE)
-    after: list[list[int]] = [[] for _ in range(nodes)]
-    for source, target in zip(certain.source.tolist(), certain.target.tolist(), strict=True):
-        after[source].append(target)
+    after = certain.successors(nodes)
     waiting = np.bincount(certain.target, minlength=nodes).tolist()
     free = [(node < transactions, node) for node in range(nodes) if not waiting[node]]
     heapify(free)

@@ -8,17 +8,19 @@ concurrent operations.
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, ClassVar
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.limits import Budget, Stopped, max_operations
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.shared.wording import fact, failed_write_seen, format_finding
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events_in_parts
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events_in_parts, precedes
+from rashomon.harness.history.values import canonical
 
 MAX_FINDINGS = 20
 _MAX_SHOWN = 20
@@ -52,10 +54,13 @@ class SinglePassChecker(Checker):
     statistics.
     """
 
+    counters: ClassVar[tuple[str, ...]] = ()
+    """The statistics that start at zero."""
+
     def __init__(self) -> None:
         self.findings: list[Finding] = []
         """The violations found so far. Beyond `MAX_FINDINGS`, only the first of each anomaly is added."""
-        self.statistics: dict[str, Any] = {}
+        self.statistics: dict[str, Any] = dict.fromkeys(self.counters, 0)
 
     @abstractmethod
     def check_key(self, history: KeyHistory) -> None:
@@ -129,6 +134,18 @@ class SinglePassChecker(Checker):
                 omission=omission,
             )
         )
+
+    def add_unwritten(
+        self, history: KeyHistory, read: HistoryOperation, f: str, value: Hashable, if_failed: str, otherwise: str
+    ) -> None:
+        """Record that `read` has found a value that no `f` can have written. The last arguments are the headlines."""
+        self.count("from_nowhere")
+        for failed in history.failed:
+            if failed.f == f and canonical(failed.value) == value and not precedes(read, failed):
+                sentence = failed_write_seen(if_failed, failed, fact(read))
+                self.add_finding("failed write seen", sentence, history, [read, failed])
+                return
+        self.add_finding("value from nowhere", format_finding(otherwise, fact(read)), history, [read])
 
     def count(self, name: str, more: int = 1) -> None:
         """Increase the statistic `name` by the given amount."""

@@ -16,10 +16,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NamedTuple
 
 from rashomon.harness.history.deliveries import CLIENT, Delivery
+from rashomon.harness.history.formats.jepsen import is_transaction
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.maelstrom_messages import describe_error
 from rashomon.harness.history.message_bodies import MAX_ENTRIES, describe_body, describe_json
-from rashomon.harness.history.values import is_transaction, show
+from rashomon.harness.history.values import show
 from rashomon.harness.text import counted
 from rashomon.node.describe import describe_message, describe_operation, describe_value
 from rashomon.node.protocol import Protocol
@@ -144,8 +145,10 @@ class Narrator:
         if outcome.get("type") != "ok":
             return outcome.get("error")
         if self._detailed and is_transaction(value) and is_transaction(result):
-            steps = zip(value, result, strict=False)
-            return ", ".join(f"{key} = {show(read)}" for (_, _, written), (_, key, read) in steps if written is None)
+            steps = zip(operation["value"], outcome["result"], strict=False)
+            return ", ".join(
+                f"{key} = {show(read)}" for (_, _, written, *_), (_, key, read, *_) in steps if written is None
+            )
         has_no_result = value is not None or operation.get("f") == DELETE
         return None if result is None and has_no_result else show(result)  # null is the result of a read
 

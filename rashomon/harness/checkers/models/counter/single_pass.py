@@ -40,10 +40,7 @@ class CounterChecker(SinglePassChecker):
     name = "counter"
     question = "Is every sum that was read possible, given the amounts that were added?"
     traits = CheckerTraits(unreadable_workloads=("register", "causal", "log", "set"))
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.statistics = {"reads": 0, "too_low": 0, "too_high": 0, "loosest": 0}
+    counters = ("reads", "too_low", "too_high", "loosest")
 
     def summary(self) -> str:
         reads, low, high = (self.statistics[name] for name in ("reads", "too_low", "too_high"))

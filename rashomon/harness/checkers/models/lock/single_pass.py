@@ -61,17 +61,7 @@ class LockChecker(SinglePassChecker):
 
     name = "lock"
     question = "Did the lock always have at most one holder, and did its fencing tokens always increase?"
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.statistics = {
-            "acquired": 0,
-            "refused": 0,
-            "two_holders": 0,
-            "acquired_twice": 0,
-            "tokens_back": 0,
-            "longest_held_seconds": 0.0,
-        }
+    counters = ("acquired", "refused", "two_holders", "acquired_twice", "tokens_back", "longest_held_seconds")
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if isinstance(options.model, LeasedLock):

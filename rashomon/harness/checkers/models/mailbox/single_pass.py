@@ -42,11 +42,10 @@ class MailboxChecker(SinglePassChecker):
     question = (
         "Are all messages that were sent still there, and did messages appear as read only after a client marked them?"
     )
+    counters = ("sent", "marked", "lost_mail", "late_mail", "from_nowhere", "lagging", "marks_lost")
 
     def __init__(self) -> None:
         super().__init__()
-        names = ("sent", "marked", "lost_mail", "late_mail", "from_nowhere", "lagging", "marks_lost")
-        self.statistics = dict.fromkeys(names, 0)
         self._lag_seconds: list[float] = []
 
     def summary(self) -> str:

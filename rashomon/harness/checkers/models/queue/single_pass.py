@@ -11,7 +11,6 @@ from rashomon.harness.checkers.models.shared.wording import (
     acknowledged,
     action,
     fact,
-    failed_write_seen,
     format_finding,
     timeline,
 )
@@ -50,11 +49,7 @@ class QueueChecker(SinglePassChecker):
 
     name = "queue"
     question = "Was every enqueued value dequeued once and in order, and no other value?"
-
-    def __init__(self) -> None:
-        super().__init__()
-        names = ("enqueued", "dequeued", "lost", "unaccounted", "repeated", "from_nowhere", "reordered")
-        self.statistics = dict.fromkeys(names, 0)
+    counters = ("enqueued", "dequeued", "lost", "unaccounted", "repeated", "from_nowhere", "reordered")
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         # A run with a response of a new form is checked twice.
@@ -94,7 +89,14 @@ class QueueChecker(SinglePassChecker):
             value = canonical(dequeue.result)
             possible = enqueues.get(value, [])
             if not possible:
-                self._add_from_nowhere(history, dequeue, value)
+                self.add_unwritten(
+                    history,
+                    dequeue,
+                    "enqueue",
+                    value,
+                    "A value was dequeued although its enqueue had failed.",
+                    "A dequeue returned a value that was never enqueued.",
+                )
             elif len(earlier[value]) < len(possible):
                 earlier[value].append(dequeue)
             else:
@@ -108,18 +110,6 @@ class QueueChecker(SinglePassChecker):
                     f"The value was enqueued only {_times(len(possible))}.",
                 )
                 self.add_finding("dequeued twice", sentence, history, [dequeue, *earlier[value], *possible])
-
-    def _add_from_nowhere(self, history: KeyHistory, dequeue: HistoryOperation, value: Hashable) -> None:
-        self.count("from_nowhere")
-        for failed in history.failed:
-            if failed.f == "enqueue" and canonical(failed.value) == value and not precedes(dequeue, failed):
-                sentence = failed_write_seen(
-                    "A value was dequeued although its enqueue had failed.", failed, fact(dequeue)
-                )
-                self.add_finding("failed write seen", sentence, history, [dequeue, failed])
-                return
-        sentence = format_finding("A dequeue returned a value that was never enqueued.", fact(dequeue))
-        self.add_finding("value from nowhere", sentence, history, [dequeue])
 
     def _find_lost(self, history: KeyHistory, dequeues: list[HistoryOperation]) -> None:
         """Find acknowledged values that were never dequeued, although the queue was later found empty."""

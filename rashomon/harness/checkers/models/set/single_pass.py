@@ -10,8 +10,6 @@ from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.checkers.models.shared.wording import (
     acknowledged,
     action,
-    fact,
-    failed_write_seen,
     format_finding,
 )
 from rashomon.harness.checkers.result import Omission
@@ -63,11 +61,10 @@ class SetChecker(SinglePassChecker):
     name = "set"
     question = "Is every added element still in the set, and is every removed element absent?"
     traits = CheckerTraits(unreadable_workloads=("register", "causal", "lin-kv", "write-once", "counter"))
+    counters = ("added", "seen", "never_looked_for", "lost", "resurrected", "from_nowhere", "stale")
 
     def __init__(self) -> None:
         super().__init__()
-        names = ("added", "seen", "never_looked_for", "lost", "resurrected", "from_nowhere", "stale")
-        self.statistics = dict.fromkeys(names, 0)
         self._stale_seconds: list[float] = []
 
     def summary(self) -> str:
@@ -87,28 +84,20 @@ class SetChecker(SinglePassChecker):
         for value, element in _elements(history).items():
             self.count("added", sum(add.type == "ok" for add in element.adds))
             self.count("seen", bool(element.found_by))
-            if not element.adds:
-                self._check_never_added(history, value, element)
+            if element.found_by and not element.adds:
+                self.add_unwritten(
+                    history,
+                    element.found_by[0],
+                    "add",
+                    value,
+                    "A read found an element although adding it had failed.",
+                    "A read found an element that was never added.",
+                )
             elif len(element.adds) == 1 and element.adds[0].type == "ok":
                 if element.removes:
                     self._check_removed(history, element, element.adds[0])
                 else:
                     self._check_present(history, element, element.adds[0])
-
-    def _check_never_added(self, history: KeyHistory, value: Hashable, element: _ElementHistory) -> None:
-        if not element.found_by:
-            return
-        self.count("from_nowhere")
-        read = element.found_by[0]
-        for failed in history.failed:
-            if failed.f == "add" and canonical(failed.value) == value and not precedes(read, failed):
-                sentence = failed_write_seen(
-                    "A read found an element although adding it had failed.", failed, fact(read)
-                )
-                self.add_finding("failed write seen", sentence, history, [read, failed])
-                return
-        sentence = format_finding("A read found an element that was never added.", fact(read))
-        self.add_finding("value from nowhere", sentence, history, [read])
 
     def _check_present(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
         """Check an element that was added once, successfully, and never removed."""
