@@ -87,24 +87,17 @@ class ServiceTimes:
         failover_by_number = _failovers(history, result, options)
         for fault in (fault for fault in injections if fault.proof == "verified"):
             if failover := failover_by_number.get(fault.number):
-                self._add_wait(
-                    fault, WRITES, failover["at"], failover["seconds"], failover["ended"], failover["replica"]
-                )
+                self._add_wait(fault, WRITES, failover["at"], failover["seconds"], failover["replica"])
             if wait := reads.failover(fault):
                 replica = wait.success.replica if wait.success else None
-                self._add_wait(fault, READS, wait.begin / 1e9, wait.length / 1e9, wait.success is not None, replica)
+                self._add_wait(fault, READS, wait.begin / 1e9, wait.length / 1e9, replica)
         self.runs += 1
 
     def _add_wait(
-        self,
-        fault: RecordedInjection,
-        operations: str,
-        begin: float,
-        seconds: float,
-        has_ended: bool,
-        replica: str | None,
+        self, fault: RecordedInjection, operations: str, begin: float, seconds: float, replica: str | None
     ) -> None:
-        is_late = not has_ended or (begin + seconds) * 1e9 >= fault.healing_or_never
+        """`replica` has ended the wait. It is None if nothing succeeded."""
+        is_late = not replica or (begin + seconds) * 1e9 >= fault.healing_or_never
         is_at_target = not is_late and replica in fault.targets
         wait = ServiceGap(seconds, is_late, f"{fault.fault}: {fault.description}", is_at_target)
         self.waits.setdefault((kind_of_injection(fault), operations), []).append(wait)

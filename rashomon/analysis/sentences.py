@@ -43,7 +43,7 @@ def title_of(analysis: Analysis) -> str:
 
 
 def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
-    """Return what was tested and required, what broke, and where no violation was seen."""
+    """Return what was tested, what broke, and where no violation was seen."""
 
     def name_of(system: SystemAnalysis) -> str:
         return f"`{system.setup.name}`" if len(analysis.systems) > 1 else ""
@@ -95,14 +95,6 @@ def _describe_search(analysis: Analysis) -> Iterator[str]:
     if amounts := [f"{faults_in_plural(kind)} ({injected[kind]:,})" for kind in in_order(injected)]:
         subject = "It" if len(counts) == len(state.runs) else f"In {len(counts):,} of these runs, it"
         yield f"{subject} injected {join_names(amounts)}."
-    tables = analysis.matrix.tables
-    required = [
-        row.guarantee for table in tables for row in table.rows if all(cell.state != "measured" for cell in row.cells)
-    ]
-    if required:
-        yield f"It required that {join_names(list(dict.fromkeys(required)))}."
-    if analysis.findings:
-        yield f"There {'is' if len(analysis.findings) == 1 else 'are'} {counted(len(analysis.findings), 'finding')}."
 
 
 def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:

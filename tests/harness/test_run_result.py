@@ -55,7 +55,7 @@ def test_a_result_has_its_verdict_findings_and_report(result: RunResult) -> None
 
 @pytest.mark.slow
 def test_a_run_counts_each_success_under_a_role_and_shows_the_table(result: RunResult) -> None:
-    assert result.counts and result.counts.successes() == result.operations.ok
+    assert result.counts and sum(sum(row.values()) for row in result.counts.total.values()) == result.operations.ok
     assert "leader" in result.counts.total
     assert '<table class="counts">' in result.report.read_text("utf-8")
 

@@ -108,8 +108,13 @@ def summarize_runs(
     summary = JobSummary(title, ("Case", "Verdict", "Faults verified", "Failover", "What happened"))
     for run in runs:
         verdict, passes = Text.from_markup(run_cell(run)).plain, run.as_expected
-        failover = failover_time(run, digits=3)
-        cells = run.case, verdict, verified_faults(run) or "none injected", failover, outcome_line(for_display(run))
+        cells = (
+            run.case,
+            verdict,
+            verified_faults(run) or "none injected",
+            failover_time(run),
+            outcome_line(for_display(run)),
+        )
         summary.rows.append(SummaryRow(cells, passes))
         if run.verdict != "valid" or not passes:
             lines = [run.mismatch] if run.mismatch else []

@@ -24,7 +24,7 @@ def count_run(
     def between(first: float, end: float) -> Successes:
         successes: Successes = {}
         for (role, kind), times in times_by_cell.items():
-            if (count := bisect_left(times, end) - bisect_left(times, first)) > 0:
+            if count := count_between(times, first, end):
                 successes.setdefault(role, {})[kind] = count
         return successes
 
@@ -44,7 +44,7 @@ def count_run(
                 takeovers=None if stops_all(fault, members) else _count_takeovers(leaders, fault.began, end),
             )
         )
-    silent = sorted(set(members) - {source.replica for source in activity.times_by_source})
+    silent = set(members) - {source.replica for source in activity.times_by_source}
     last_role_by_replica = {role.replica: role.role for role in roles if role.role}
     unused: Successes = {last_role_by_replica.get(replica, replica): {} for replica in silent}
     return RunCounts(
@@ -54,6 +54,10 @@ def count_run(
         final=between(activity.final_reads_at, math.inf),
         total=dict(sorted((unused | between(0, math.inf)).items())),
     )
+
+
+def count_between(times: Sequence[int], first: float, end: float) -> int:
+    return bisect_left(times, end) - bisect_left(times, first)
 
 
 def _times_by_role_and_kind(activity: Activity, roles: Sequence[RoleInterval]) -> dict[tuple[str, str], list[int]]:

@@ -19,6 +19,7 @@ from rashomon.harness.checkers.run.fault_evidence import untracked_files
 from rashomon.harness.diagnosis import held_rules as rules
 from rashomon.harness.diagnosis.activity import Activity, Change
 from rashomon.harness.diagnosis.cell_evidence import RECENT_SECONDS
+from rashomon.harness.diagnosis.count_table import count_between
 from rashomon.harness.diagnosis.fault_kinds import (
     CRASH,
     DISK,
@@ -142,12 +143,12 @@ class Exposure:
             counts.WRITES: self._writes.before(end),
             counts.LASTING_WRITES: max(0, min(self._lasting_writes.before(exposed_until), remaining)),
             counts.LASTING_DELETES: self._lasting_deletes.before(exposed_until),
-            counts.LATER_READS: _count_between(activity.reads, began, observed_until),
+            counts.LATER_READS: count_between(activity.reads, began, observed_until),
         }
         for kind in (kind for kind in activity.kinds if kind.is_write):
             period = (began, observed_until) if kind.level or fault is None else (0, began)
             times = (times for source, times in activity.times_by_source.items() if source.kind == kind)
-            by_name[kind.name] = sum(_count_between(some, *period) for some in times)
+            by_name[kind.name] = sum(count_between(some, *period) for some in times)
         if counts.ENQUEUE in by_name:
             by_name.setdefault(counts.DEQUEUE, 0)
         if not self._spec.cluster_kind.is_simulated:
@@ -180,14 +181,16 @@ class Exposure:
             by_name[counts.LEADER_HITS] = int(kind_of_injection(fault) in self._kinds_that_hit_leader)
         if (takeovers := self._takeovers_by_number[fault.number]) is not None:
             by_name[counts.TAKEOVERS] = takeovers
-        elif _separates_servers(fault) and set() < set(fault.targets) < members:
+        # A role alone does not show that a new leader has worked:
+        #     n1 (leader) is isolated;  n2 reports `leader`, and rejects every request
+        if takeovers != 0 and _separates_servers(fault) and set() < set(fault.targets) < members:
             by_name[counts.WRITES_ELSEWHERE] = sum(write.replica not in fault.targets for write in writes)
         # If the cut-off replica has taken the writes itself, the others have missed them:
         #     n1 (primary) is isolated;  n1 acknowledges a write;  healing;  n2 and n3 reject all reads
         idle = members - {write.replica for write in writes}
         if missed and (behind := idle.intersection(fault.targets) or idle):
             by_name[counts.CAUGHT_UP_READS] = sum(
-                _count_between(times, fault.healing_or_never, math.inf)
+                count_between(times, fault.healing_or_never, math.inf)
                 for source, times in self._activity.times_by_source.items()
                 if source.replica in behind and source.kind.is_read
             )
@@ -244,10 +247,6 @@ class Exposure:
         if any(other.power_reach and other.power_reach.outcome == "untracked" for other in concerned):
             return {rules.TRACKED_FILES: list_first(untracked_files(concerned), _MAX_LISTED)}
         return {} if "reached" in outcomes else {rules.REACHED_DATA: ""}
-
-
-def _count_between(times: Sequence[int], first: float, end: float) -> int:
-    return bisect_left(times, end) - bisect_left(times, first)
 
 
 def _exits_of(fault: RecordedInjection) -> list[bool]:

@@ -98,14 +98,6 @@ class RunCounts:
     total: Successes = field(default_factory=dict)
     """The whole run. It also names the roles or replicas that have served nothing."""
 
-    def successes(
-        self, *, is_write: bool | None = None, level: str | None = None, period: Successes | None = None
-    ) -> int:
-        """Add up the operations of some kinds in a period, by default the whole run."""
-        names = [kind.name for kind in self.kinds if is_write in (None, kind.is_write) and level in (None, kind.level)]
-        rows = (self.total if period is None else period).values()
-        return sum(row.get(name, 0) for row in rows for name in names)
-
     @property
     def unread(self) -> list[str]:
         """The roles or replicas at which no read has succeeded."""

@@ -83,10 +83,12 @@ def key_figures(run: RunResult, has_load: bool = True) -> list[KeyFigure]:
     work = run.seconds.work
     faults = "–" if run.faults is None else verified_faults(run) or "none"
     gap = longest_outage(run)
-    failover = failover_time(run) or "–"
-    failover_hint = "the longest time from a fault to the next successful write"
     gaps = [
-        KeyFigure("Failover", failover, f"{failover_hint}: {run.failover}" if run.failover else failover_hint),
+        KeyFigure(
+            "Failover",
+            failover_time(run) or "–",
+            run.failover or "shown only if another replica took over",
+        ),
         KeyFigure(
             "Longest outage",
             "–" if gap is None else f"{gap:.2f} s",

@@ -127,9 +127,9 @@ def longest_outage(result: RunResult) -> float | None:
     return as_number(result.statistics("availability").get("longest_unavailable_seconds"))
 
 
-def failover_time(result: RunResult, digits: int = 2) -> str:
+def failover_time(result: RunResult) -> str:
     """Return the longest failover time, such as `1.14 s`. Empty unless the run's counts show that a takeover ended it."""
-    return f"{result.failover_seconds or 0:.{digits}f} s" if result.failover and result.counts else ""
+    return f"{result.failover_seconds or 0:.2f} s" if result.failover and result.counts else ""
 
 
 def limits_sentence(result: RunResult) -> str:

@@ -52,9 +52,9 @@ def test_operations_count_under_the_role_that_their_replica_had_then():
     assert counts.total == {"leader": {"write": 2, "read": 1, "cas without effect": 1}, "follower": {"read": 4}}
 
 
-def test_the_table_adds_up_writes_and_names_the_faults_that_had_an_effect():
+def test_the_table_names_its_kinds_of_write_and_the_faults_that_had_an_effect():
     counts = failover()
-    assert (counts.successes(), counts.successes(is_write=True), counts.successes(period=counts.final)) == (8, 2, 3)
+    assert [kind.name for kind in counts.kinds if kind.is_write] == ["write"]
     assert [row.kind for row in counts.faults if row.had_effect] == ["pause"]
 
 
@@ -129,7 +129,7 @@ def test_transactions_count_at_the_level_at_which_they_ran():
         "n3": {},
     }
     assert counts.kinds[-1] == CountedKind("writing transaction at serializable", True, "serializable")
-    assert [counts.successes(level=level) for level in ("read committed", "serializable")] == [1, 0]
+    assert [kind.level for kind in counts.kinds] == ["read committed", "repeatable read", "serializable"]
 
 
 def test_a_dequeue_that_finds_nothing_is_no_write():

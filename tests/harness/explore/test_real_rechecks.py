@@ -33,6 +33,7 @@ from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from tests.harness.diagnosis.test_cell_evidence import isolated_primary
 from tests.support.search_runs import choice_of
+from tests.support.staged_runs import with_data
 
 CHOICE = choice_of({"partition": {}}, {"pause": {}}, seed=7)
 VALID = RunOutcome("valid", "", "", faults_took_effect=True)
@@ -177,6 +178,28 @@ def test_the_repeat_of_a_loss_in_a_failover_needs_a_failover(writers, reasons):
 
 
 @pytest.mark.parametrize(
+    ("writers", "reasons"),
+    [(["n1"], ["the faults met no write at another replica, unlike those of the finding"]), (["n2"], [])],
+)
+def test_a_new_leader_that_acknowledges_nothing_confirms_no_fix(writers, reasons):
+    def takeover(writers, loses):
+        run = with_data()
+        run.lead("n1")
+        run.inject("partition", ["n1"])
+        run.lead("n2")
+        for replica in writers:
+            run.send("write", f"at {replica}", 2, replica=replica)
+        run.heal()
+        run.finish({"a": 1} | {f"at {replica}": None if loses and replica == "n1" else 2 for replica in writers})
+        return run.guarantees()
+
+    (damage,) = takeover(["n1", "n2"], loses=True).damage
+    earlier = earlier_loss(damage, met=damage.met)
+    repeat(earlier, replace(VALID, guarantees=takeover(writers, loses=False)))
+    assert list(earlier.inconclusive_by_reason) == reasons
+
+
+@pytest.mark.parametrize(
     ("stored_writers", "writers", "reason"),
     [
         pytest.param(["n1", "n2"], ["n1"], "the faults met no takeover", id="a longer timeout"),
@@ -192,7 +215,7 @@ def test_a_finding_without_a_count_of_takeovers_gets_it_from_its_run(tmp_path, s
     if stored_writers:
         events = isolated_primary(stored_writers).events
         (tmp_path / "history.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
-    add_takeovers(earlier.finding, ["n1", "n2", "n3"])
+    add_takeovers(earlier.finding, isolated_primary([]).spec)
     guarantees = isolation_of_primary(writers, loses=False)
     guarantees.met["network"].by_name[counts.LEADER_HITS] = 1
     repeat(earlier, replace(VALID, guarantees=guarantees))

@@ -8,7 +8,7 @@ import pytest
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.run.calls import read_calls
-from rashomon.harness.checkers.run.downtime import takeover_times
+from rashomon.harness.checkers.run.downtime import takeovers_of
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.explore.real.saved_choices import fit_choice
@@ -155,7 +155,7 @@ def test_without_a_failover_in_the_first_run_the_leader_is_isolated_once_for_muc
 
 def takeovers_in(run):
     calls = list(read_calls(run.events, CheckOptions()))
-    return takeover_times(find_injections(run.events), calls, ALL, run.evidence().counts.faults)
+    return takeovers_of(find_injections(run.events), calls, ALL, run.evidence().counts.faults)
 
 
 @pytest.mark.parametrize(
@@ -168,7 +168,7 @@ def test_only_a_write_to_another_replica_during_the_outage_is_a_failover(targets
     run.send("write", "a", 2, replica="n3", outcome="info")
     run.heal()
     run.send("write", "a", 3, replica="n2")
-    assert [seconds is not None for seconds in takeovers_in(run)] == are_seen
+    assert [wait is not None for wait in takeovers_in(run)] == are_seen
 
 
 @pytest.mark.parametrize(("leaders", "is_lacking"), [(["n1"], True), (["n1", "n2"], False), ([], False)])
@@ -181,8 +181,8 @@ def test_a_write_that_was_redirected_to_the_isolated_leader_is_no_failover(leade
         run.lead(leader)
     run.send("write", "a", 1, replica="n2")
     run.heal()
-    (seconds,) = takeovers_in(run)
-    assert (seconds is None) == is_lacking
+    (wait,) = takeovers_in(run)
+    assert (wait is None) == is_lacking
 
 
 @pytest.mark.parametrize(("failover_seconds", "first_second"), [(9.0, 15), (40.0, 4)])

@@ -195,22 +195,21 @@ def takeover(fault: RecordedInjection, calls: Sequence[ClientCall]) -> Downtime 
     return wait if wait and wait.success and wait.end < fault.healing_or_never else None
 
 
-def takeover_times(
+def takeovers_of(
     faults: Sequence[RecordedInjection], calls: Sequence[ClientCall], members: Sequence[str], rows: Sequence[FaultRow]
-) -> list[float | None]:
-    """Return the seconds until the takeover for each outage of some members, or None where there was no takeover.
+) -> list[Downtime | None]:
+    """Return the wait until the takeover for each outage of some members, or None where there was no takeover.
 
     If the fault's row in the table of counts has no takeover, the other replicas have merely redirected their clients:
 
         n1 (leader) is cut off;  n2 acknowledges a write;  n1 is still the only replica that reports `leader`
     """
-    waits = (
+    return [
         None if row.takeovers == 0 else takeover(fault, calls)
         for fault, row in zip(faults, rows, strict=False)
         if fault.had_effect and recorded_fault_traits(fault.fault).outage_phrase
         if set() < set(fault.targets) < set(members)
-    )
-    return [None if wait is None else round(wait.length / 1e9, 3) for wait in waits]
+    ]
 
 
 def measure_failovers(

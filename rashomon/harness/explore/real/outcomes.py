@@ -14,7 +14,7 @@ from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.calls import read_calls
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
-from rashomon.harness.checkers.run.downtime import takeover_times
+from rashomon.harness.checkers.run.downtime import takeovers_of
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.diagnosis.explanation.request_steps import attribute_findings
 from rashomon.harness.diagnosis.fault_kinds import kinds_of_faults, planned_kinds
@@ -116,10 +116,10 @@ def _with_measurements(
     ]
     first_fault = min((injection.begun_at for injection in result.injections), default=0)
     calls = list(read_calls(history, check_options(case)))
-    failovers = takeover_times(
+    failovers = takeovers_of(
         result.injections, calls, case.initial_members, result.counts.faults if result.counts else ()
     )
-    longest_failover = max((seconds for seconds in failovers if seconds is not None), default=None)
+    longest_failover = max((round(wait.length / 1e9, 3) for wait in failovers if wait), default=None)
     return replace(
         outcome,
         is_overloaded=outcome.is_overloaded or is_overwhelmed(writes, first_fault, case.clients.timeout_seconds),

@@ -12,18 +12,16 @@ the store may merely have stopped reaching the code with the bug.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
 from rashomon.harness.crash_points import ANY, files_of_point
-from rashomon.harness.diagnosis.activity import ActivityReader
 from rashomon.harness.diagnosis.cell_evidence import KEPT, format_size
-from rashomon.harness.diagnosis.count_table import count_run
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
-from rashomon.harness.diagnosis.fault_timeline import read_roles
+from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence
 from rashomon.harness.diagnosis.held_rules import RULE_BY_NAME, explain_shortfall
 from rashomon.harness.explore.real.point_runs import with_more_points
 from rashomon.harness.explore.real.state import EarlierFinding, Purpose, RealFinding, SearchState
@@ -33,8 +31,8 @@ from rashomon.harness.history.counts import MIB, Counts
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.report.run_directory import read_run_directory
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted, join_names
-from rashomon.harness.workloads import WORKLOADS
 
 _ATTEMPTS_PER_REPEAT = 2
 """An invocation gives up on a finding after this many attempts for each repeat that it needs, and goes on searching."""
@@ -88,13 +86,11 @@ class Rechecks:
         )
 
 
-def add_takeovers(finding: RealFinding, members: Sequence[str]) -> None:
+def add_takeovers(finding: RealFinding, case: RunSpec) -> None:
     """Count the takeovers in the stored run of a finding, if the version that saved the finding did not count them."""
     with suppress(Exception):  # the files of a run may contain anything
         run = read_run_directory(Path(finding.folder))
-        faults = find_injections(run.events)
-        activity = ActivityReader(WORKLOADS[finding.best.choice.workload], may_be_stale=False).read(run.events)
-        rows = count_run(activity, faults, read_roles(run.statuses, 0, faults), members).faults
+        rows = GuaranteeEvidence(case, run.events, find_injections(run.events), False, run.statuses).counts.faults
         if known := [row.takeovers for row in rows if row.takeovers is not None and row.kind in _own_kinds(finding)]:
             finding.met = finding.met or Counts()
             finding.met.by_name.setdefault(counts.TAKEOVERS, max(known))

@@ -241,7 +241,7 @@ def _carry_over(
             copy.subject, copy.best.choice = rebuilt
             copy.reduction.smaller = None
             copy.folder = str(directory.parent / Path(finding.folder).name)
-            add_takeovers(copy, subjects[copy.subject].cases[0].initial_members)
+            add_takeovers(copy, subjects[copy.subject].case(copy.best.choice))
             known_points = earlier.known_points if finding.points else []
             carried.append(
                 EarlierFinding(

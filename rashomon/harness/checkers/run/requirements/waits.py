@@ -90,14 +90,13 @@ def _can_force_failover(fault: RecordedInjection, leader_role: str | None) -> bo
 
 def _outlasted_fault(failover: Downtime) -> bool:
     """Return whether a failover ended only after the healing of its fault had begun."""
-    healing_at = failover.fault.healing_at if failover.fault else None
-    return healing_at is not None and failover.end > healing_at
+    return failover.fault is not None and failover.end > failover.fault.healing_or_never
 
 
 def _old_leader_returned(run: ObservedRun, failover: Downtime) -> bool:
     """Return whether service resumed at the old leader after healing, although the fault spared other replicas."""
     fault, success = failover.fault, failover.success
-    if fault is None or success is None or not _outlasted_fault(failover):
+    if not (fault and success and _outlasted_fault(failover)):
         return False
     has_standby = any(call.replica not in (None, *fault.targets) for call in run.calls)
     return has_standby and fault.roles.get(success.replica or "") == run.leader_role
@@ -167,9 +166,7 @@ class _Waits:
 
     def _faults_during(self, period: Downtime) -> list[RecordedInjection]:
         return [
-            fault
-            for fault in self._run.faults
-            if fault.begun_at < period.end and (fault.ended is None or fault.ended > period.begin)
+            fault for fault in self._run.faults if fault.begun_at < period.end and fault.ended_or_never > period.begin
         ]
 
     def _length(self, period: Downtime) -> str:
