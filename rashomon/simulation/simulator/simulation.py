@@ -6,8 +6,10 @@ import threading
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from itertools import pairwise
+from pathlib import Path
 
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.clusters.recording import RecordedTraffic
@@ -17,16 +19,17 @@ from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.phases import Phases, ProgressDisplay
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.trace import Step
+from rashomon.harness.history.trace import CompactTrace, Step
 from rashomon.harness.invariants.observations import InvariantViolation
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.client_process import Task
 from rashomon.simulation.simulator.base_cluster import BaseCluster
-from rashomon.simulation.simulator.event_loop import SECOND, TooManyEvents
-from rashomon.simulation.simulator.recording import InMemoryHistory
+from rashomon.simulation.simulator.event_loop import SECOND, EventLoop, TooManyEvents
+from rashomon.simulation.simulator.recording import InMemoryHistory, WrittenHistory, write_lines
 from rashomon.simulation.simulator.runtime import EventLoopStopped, SendOperation, SimulatedRuntime
 from rashomon.simulation.simulator.triggers import Triggers
+from rashomon.simulation.simulator.world import BaseWorld
 
 OutputObserver = Callable[[int, str, str, bytes], None]
 """Receives each write of a program: the event loop's time, the node, `stdout` or `stderr`, and the bytes."""
@@ -139,6 +142,26 @@ class Simulation(ABC):
         self.triggers = Triggers(
             spec.nemesis.streams if spec.scenario is None else (), spec.duration_seconds, spec.seed
         )
+
+    def _open_world(
+        self, loop: EventLoop, spec: RunSpec, controls: RunControls, directory: Path | None, cleanup: ExitStack
+    ) -> tuple[BaseWorld, InMemoryHistory, Path | None]:
+        """Return the world of programs or servers, its history, and the directory for their logs.
+
+        With a `directory`, `cleanup` completes the run's files in it, even if `__init__` has not been reached.
+        """
+        trace = CompactTrace() if controls.trace or directory is not None else None
+        overrides = spec.scenario.messages if spec.scenario else None
+        world = BaseWorld(loop, spec.part_by_replica, spec.seed, spec.simulation, overrides, trace)
+        self.samples = []
+        if directory is None or trace is None:
+            return world, InMemoryHistory(world), None
+        history, logs = WrittenHistory(world, directory / "history.jsonl"), directory / "logs"
+        cleanup.callback(history.close)
+        cleanup.callback(trace.save, directory / "trace.jsonl")
+        cleanup.callback(lambda: write_lines(directory / "statuses.jsonl", self.samples))
+        logs.mkdir(exist_ok=True)
+        return world, history, logs
 
     @abstractmethod
     def start_replicas(self) -> None:

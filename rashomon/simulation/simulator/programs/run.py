@@ -9,7 +9,6 @@ from pathlib import Path
 from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.history.trace import CompactTrace
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.death import error_signature, last_line
 from rashomon.simulation.node_processes.process import VirtualTimeUnavailable
@@ -21,9 +20,7 @@ from rashomon.simulation.simulator.programs.cluster import ProgramCluster
 from rashomon.simulation.simulator.programs.hosting import open_hosting
 from rashomon.simulation.simulator.programs.node import Node
 from rashomon.simulation.simulator.programs.planned_run import PlanExecutor, PlannedPhases
-from rashomon.simulation.simulator.recording import InMemoryHistory, WrittenHistory, write_lines
 from rashomon.simulation.simulator.simulation import RunControls, Simulation, SimulationResult
-from rashomon.simulation.simulator.world import BaseWorld
 
 _WATCH_NS = 100 * MILLISECOND
 _EXIT_SECONDS = 1.0
@@ -54,19 +51,7 @@ class _ProgramSimulation(Simulation):
 
     def __init__(self, spec: RunSpec, controls: RunControls, directory: Path | None, cleanup: ExitStack) -> None:
         self._hosting = open_hosting(spec, cleanup)
-        trace = CompactTrace() if controls.trace or directory is not None else None
-        overrides = spec.scenario.messages if spec.scenario else None
-        world = BaseWorld(self._hosting.loop, spec.part_by_replica, spec.seed, spec.simulation, overrides, trace)
-        history, logs = InMemoryHistory(world), None
-        if directory is not None:
-            assert trace is not None
-            history = WrittenHistory(world, directory / "history.jsonl")
-            cleanup.callback(history.close)
-            cleanup.callback(trace.save, directory / "trace.jsonl")
-            cleanup.callback(lambda: write_lines(directory / "statuses.jsonl", self.samples))
-            logs = directory / "logs"
-            logs.mkdir(exist_ok=True)
-        self.samples = []
+        world, history, logs = self._open_world(self._hosting.loop, spec, controls, directory, cleanup)
         self._is_watching = True
         cluster = ProgramCluster(world, self._hosting, spec, logs, cleanup)
         for node in cluster.nodes.values():

@@ -19,7 +19,6 @@ from rashomon.harness.engine.monitor import Leaders, record_deaths
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.watched_triggers import triggered_streams
 from rashomon.harness.errors import RunFailed, ServersDidNotStart
-from rashomon.harness.history.trace import CompactTrace
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.death import error_signature, first_error_of
@@ -28,7 +27,6 @@ from rashomon.harness.workloads.client_process import Task
 from rashomon.secrets.redact import redact
 from rashomon.simulation.simulator.event_loop import MILLISECOND, EventLoop
 from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
-from rashomon.simulation.simulator.recording import InMemoryHistory, WrittenHistory, write_lines
 from rashomon.simulation.simulator.servers.clients import OperationSender, Response
 from rashomon.simulation.simulator.servers.cluster import ServerCluster
 from rashomon.simulation.simulator.servers.host import ServerHost
@@ -37,7 +35,6 @@ from rashomon.simulation.simulator.servers.startup import describe_start
 from rashomon.simulation.simulator.servers.statuses import polled
 from rashomon.simulation.simulator.servers.tcp import TcpSocket
 from rashomon.simulation.simulator.simulation import RunControls, Simulation, SimulationResult
-from rashomon.simulation.simulator.world import BaseWorld
 from rashomon.simulation.virtual_time.affinity import on_one_cpu
 from rashomon.simulation.virtual_time.audit import Audit
 from rashomon.simulation.virtual_time.support import unavailable_reason
@@ -81,17 +78,7 @@ class _ServerSimulation(Simulation):
     def __init__(self, spec: RunSpec, controls: RunControls, directory: Path | None, cleanup: ExitStack) -> None:
         system = polled(system_of(spec))
         system.parts = spec.part_by_replica if spec.parts else {}
-        trace = CompactTrace() if controls.trace or directory is not None else None
-        overrides = spec.scenario.messages if spec.scenario else None
-        world = BaseWorld(EventLoop(), spec.part_by_replica, spec.seed, spec.simulation, overrides, trace)
-        history, logs = InMemoryHistory(world), None
-        self.samples = []
-        if directory is not None and trace is not None:
-            history, logs = WrittenHistory(world, directory / "history.jsonl"), directory / "logs"
-            cleanup.callback(history.close)
-            cleanup.callback(trace.save, directory / "trace.jsonl")
-            cleanup.callback(lambda: write_lines(directory / "statuses.jsonl", self.samples))
-            logs.mkdir(exist_ok=True)
+        world, history, logs = self._open_world(EventLoop(), spec, controls, directory, cleanup)
 
         record = ClusterRecord.begin(spec.cluster, title=str(spec.system))
         cleanup.callback(record.remove)
@@ -112,7 +99,7 @@ class _ServerSimulation(Simulation):
         self._host.on_output = controls.on_output
         self._setup_delays_ns: dict[str, int] = {}
         self._added_delay_ns = 0
-        self._packets = None if trace is None else PacketLog()
+        self._packets = None if world.trace is None else PacketLog()
         cluster = ServerCluster(self._site, self._host, system)
         sender = OperationSender(cluster.clients, spec.clients.timeout_seconds)
         follows_leader = spec.clients.mode == "leader" and spec.scenario is None and system.leader_role is not None
