@@ -81,7 +81,7 @@ from werkzeug.exceptions import HTTPException
 from rashomon.node.kv_service import add_kv_service
 from rashomon.node.links import TOKEN_HEADER
 from rashomon.node.machine import Operation
-from rashomon.node.replica import BadProvision, Provision, Replica, ReplicaName, first_problem
+from rashomon.node.replica import BadProvision, Provision, Replica, ReplicaName, RunningParts, first_problem
 from rashomon.node.runtime import Busy, encode
 from rashomon.node.server import reject_browser_requests
 
@@ -263,6 +263,16 @@ def _check_token(replica: Replica) -> None:
         raise RequestRejected(403, f"{request.path} requires the cluster's token in the header {TOKEN_HEADER}")
 
 
+def _running_parts(replica: Replica, body: dict[str, Any]) -> RunningParts:
+    """Return the parts that serve the run which a request names. Raises `RequestRejected` if there are none."""
+    running = replica.running
+    if running is None:
+        raise RequestRejected(503, f"{replica.id} is not provisioned")
+    if _field(body, "run", str) != running.provision.run:
+        raise RequestRejected(409, f"{replica.id} serves another run")
+    return running
+
+
 def _perform(replica: Replica, body: dict[str, Any]) -> bytes:
     """Execute the operation in the body of `POST /op`. Returns the encoded outcome."""
     operation = _operation(_field(body, "operation", dict))
@@ -272,11 +282,7 @@ def _perform(replica: Replica, body: dict[str, Any]) -> bytes:
         raise RequestRejected(400, "timeout_seconds must be a number above 0")
     if _too_deep(operation["value"], NESTING_LIMIT):
         raise RequestRejected(400, f"the operation's value is nested more than {NESTING_LIMIT} levels deep")
-    running = replica.running
-    if running is None:
-        raise RequestRejected(503, f"{replica.id} is not provisioned")
-    if _field(body, "run", str) != running.provision.run:
-        raise RequestRejected(409, f"{replica.id} serves another run")
+    running = _running_parts(replica, body)
     problem = running.machine.problem(operation)
     if problem is not None:
         raise RequestRejected(400, problem)
@@ -310,11 +316,7 @@ def _deliver(replica: Replica, body: dict[str, Any]) -> None:
     if not all(isinstance(message, dict) for message in messages):
         raise RequestRejected(400, "every message must be a JSON object")
     sender, receiver = _field(body, "from", str), _field(body, "to", str)
-    running = replica.running
-    if running is None:
-        raise RequestRejected(503, f"{replica.id} is not provisioned")
-    if _field(body, "run", str) != running.provision.run:
-        raise RequestRejected(409, f"{replica.id} serves another run")
+    running = _running_parts(replica, body)
     if receiver != replica.id or sender not in running.provision.peers:
         raise RequestRejected(409, f"{replica.id} does not accept messages from {sender!r} to {receiver!r}")
     replica.message_log.add_received(sender, request.get_data())  # before a handler can react to the messages

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import shlex
-import tempfile
 from collections.abc import Sequence
 from functools import partial
 from itertools import count
@@ -16,7 +15,7 @@ import click
 
 from rashomon.cli.new_system.clients import NewClient
 from rashomon.cli.new_system.replicas import ReplicaSetup
-from rashomon.cli.new_system.templates import DELETES, as_yaml
+from rashomon.cli.new_system.templates import DELETES, draft_description
 from rashomon.examples.candidates import admit_ordinary_keys
 from rashomon.examples.commands import find_commands
 from rashomon.examples.curl import FoundExamples, find_examples
@@ -232,11 +231,7 @@ def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> Learn
     likely_ports = [[port]] if port else ports_of_instances or [_likely_ports(start, lines, None)]
     if start.lines:
         likely_ports = likely_ports_of_replicas(start.lines, likely_ports[0])
-    # The paths in a description are relative to its directory.
-    with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=".", prefix="draft-", suffix=".yaml") as draft:
-        draft.write(as_yaml({**start.keys, **_draft_of_client(start, found.usable)}))
-        draft.flush()
-        name = str(Path(draft.name).resolve())
+    with draft_description({**start.keys, **_draft_of_client(start, found.usable)}) as name:
         hosts = [service.name for service in instances]
         lesson = Lesson(
             name,

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import os
-import tempfile
 from collections import ChainMap
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -15,7 +13,7 @@ import click
 from rashomon.cli.compose.logins import login_of
 from rashomon.cli.new_system.clients import NewClient, describe_ports
 from rashomon.cli.new_system.replicas import ReplicaSetup
-from rashomon.cli.new_system.templates import as_yaml
+from rashomon.cli.new_system.templates import as_yaml, draft_description
 from rashomon.harness.database_url import DatabaseUrl, is_database_url, parse_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.sql_levels import PRIMARY
@@ -114,11 +112,7 @@ def _likely_ports(url: DatabaseUrl, start: ReplicaSetup, given: int | None) -> l
 def _survey(keys: Mapping[str, Any], likely_ports: list[int], secrets: Mapping[str, str]) -> SqlSurvey:
     from rashomon.examples.sql_survey import survey_cluster  # unavailable on Windows
 
-    # The paths in a description are relative to its directory.
-    with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=".", prefix="draft-", suffix=".yaml") as draft:
-        draft.write(as_yaml(dict(keys)))
-        draft.flush()
-        name = str(Path(draft.name).resolve())
+    with draft_description(keys) as name:
         if runner := runner_for_systems([name], [], click.echo):
             from rashomon.harness.runner.calls import call  # the Docker SDK is slow to import
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import tempfile
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import yaml
@@ -116,6 +119,15 @@ class Client:
     def close(self):
         self.connection.close()
 '''
+
+
+@contextmanager
+def draft_description(keys: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the path of a temporary description. It is in the working directory, to which its paths are relative."""
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=".", prefix="draft-", suffix=".yaml") as draft:
+        draft.write(as_yaml(dict(keys)))
+        draft.flush()
+        yield str(Path(draft.name).resolve())
 
 
 def as_yaml(keys: Mapping[str, Any]) -> str:
