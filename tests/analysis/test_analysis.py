@@ -106,7 +106,7 @@ def test_only_faults_with_a_counted_effect_were_injected(staged, uncounted_runs,
     path.write_text(json.dumps({**json.loads(path.read_text()), "counts": {"faults": faults}}))
     for _ in range(uncounted_runs):
         staged.add_valid_run()
-    assert f" {subject} injected network faults (1). " in str(opening_paragraphs(staged.analyze())[0])
+    assert str(opening_paragraphs(staged.analyze())[0]).endswith(f" {subject} injected network faults (1).")
 
 
 def test_the_damage_of_a_loss_is_the_count_of_its_run(staged):
