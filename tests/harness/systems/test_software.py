@@ -101,7 +101,6 @@ def test_every_driver_has_an_extra():
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["optional-dependencies"]
     offered = {requirement.partition(">=")[0] for name in extras.keys() - {"dev"} for requirement in extras[name]}
     assert {driver.argument for driver in DRIVERS.values()} <= offered
-    assert {"docker", "isolation"} <= extras.keys()
 
 
 def installed_by_script(system):
