@@ -166,7 +166,7 @@ class RunGuarantees:
     names: list[str] = field(default_factory=list)
     """The guarantees that apply to the workload and its checkers."""
     tests: list[GuaranteeTest] = field(default_factory=list)
-    """An entry for each guarantee and kind of fault for which the run could have seen a violation."""
+    """An entry for each guarantee and kind of fault for which the run has a result."""
     damage: list[Damage] = field(default_factory=list)
     """The violations, the worst first."""
     missed: list[MissedTest] = field(default_factory=list)

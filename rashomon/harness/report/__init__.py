@@ -11,8 +11,8 @@ Design decisions:
 **A report works out no cause.** Headlines, groups and JUnit files print the `Diagnosis` that is stored with each
 finding (see `diagnosis/`). `RunDirectory` supplies it for older runs.
 
-**The consistency report is no second verdict.** Each run stores which guarantees it could have seen violated under
-which faults, and which guarantee each finding violates. Every table adds up these records, so a page needs no history,
+**The consistency report is no second verdict.** Each run stores its counts for each guarantee and kind of
+fault, and which guarantee each finding violates. Every table adds up these records, so a page needs no history,
 and cannot contradict the exit code. One list of rules (`diagnosis/held_rules.py`) decides what earns a cell, and provides
 both the cell's explanation and the manual's table. A doubt that matters must be a recorded field, because the rules
 read no notes.
