@@ -233,7 +233,7 @@ def _describe_faults(injections: Sequence[RecordedInjection], until_ns: int) -> 
     """Yield a step for each of the last faults before the end of a proof."""
     faults = [fault for fault in injections if fault.begun_at <= until_ns and not fault.had_no_effect]
     if not faults:
-        yield "No fault is needed: the proof ends before the first one."
+        yield "No fault is needed: none was injected before the end of the proof."
     if (earlier := len(faults) - _MAX_LISTED_FAULTS) > 0:
         names = join_names(list(dict.fromkeys(f"`{fault.fault}`" for fault in faults[:earlier])))
         yield f"Inject {counted(earlier, 'earlier fault')} ({names})."

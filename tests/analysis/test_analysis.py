@@ -269,3 +269,7 @@ def test_the_steps_name_requests_and_explain_skipped_numbers(staged):
 
 def test_the_median_wait_is_one_that_occurred():
     assert page_module._median_wait([ServiceGap(0.03, False, ""), ServiceGap(8.0, True, "")]) == 0.03
+
+
+def test_the_steps_of_a_run_without_faults_mention_no_first_fault():
+    assert list(_describe_faults([], 9)) == ["No fault is needed: none was injected before the end of the proof."]
