@@ -14,7 +14,7 @@ with other anomalies, because a checker reports only the first contradiction on 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
@@ -131,7 +131,8 @@ class FindingTracker:
 
     def _copy_marks(self, run: ResultEntry, exploration: ResultEntry) -> None:
         marks = self.marks_by_path[exploration.path]
-        marks += _not_yet_marked(self.marks_by_path[run.path], marks)
+        marked = {id(mark.finding) for mark in marks}
+        marks += [mark for mark in self.marks_by_path[run.path] if id(mark.finding) not in marked]
 
 
 def _was_valid_in(explored: ExploredCase) -> Callable[[_Schedule], bool]:
@@ -141,7 +142,3 @@ def _was_valid_in(explored: ExploredCase) -> Callable[[_Schedule], bool]:
         and (seed := int(schedule.seed)) not in explored.outdated_seeds
         and (seed in range(*explored.valid_seeds) or seed in explored.valid_regression_seeds)
     )
-
-
-def _not_yet_marked(marks: Iterable[FindingMark], existing: Sequence[FindingMark]) -> list[FindingMark]:
-    return [mark for mark in marks if all(mark.finding is not other.finding for other in existing)]

@@ -11,6 +11,7 @@ from itertools import groupby
 from typing import Any, NamedTuple
 
 from rashomon.harness.report.render import policy, render, scripts, style
+from rashomon.harness.text import counted
 from rashomon.home.entry import ResultEntry, directory_url
 from rashomon.home.findings import FINDING_LABELS, TrackedFinding
 from rashomon.home.overview import CampaignState, Overview
@@ -175,13 +176,13 @@ class HomePage:
     def _describe_unexpected(self, entries: Sequence[ResultEntry]) -> str:
         """Count results by verdict, and their new findings: `unexpected: 2 violations; 1 finding first seen`."""
         verdicts = ", ".join(
-            f"{count:,} {status}{'s' if status == 'violation' and count > 1 else ''}"
+            counted(count, status, "violations" if status == "violation" else status)
             for status, count in Counter(entry.status for entry in entries).most_common()
         )
         new = sum(
             mark.state == "new" for entry in entries if entry.kind == "run" for mark in self.overview.marks(entry)
         )
-        return f"unexpected: {verdicts}" + (f"; {new:,} finding{'s' if new > 1 else ''} first seen" if new else "")
+        return f"unexpected: {verdicts}" + (f"; {counted(new, 'finding')} first seen" if new else "")
 
 
 def home_policy() -> str:

@@ -10,16 +10,18 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.cli.output.terminal import VERDICT_STYLE, print_indented, wraps_lines
-from rashomon.harness.diagnosis.consistency import Cell, CellState, ConsistencyTable
+from rashomon.harness.diagnosis.consistency import Cell, ConsistencyTable
 from rashomon.harness.history.values import visible
 
-_STYLE_BY_STATE: dict[CellState, str] = {
+_STYLE_BY_LABEL = {
     "violated": VERDICT_STYLE["violation"],
     "missing": "red",
     "silent": "yellow",
     "held": "green",
     "unknown": "yellow",
     "not tested": "dim",
+    "thin": "yellow",
+    "not covered": "dim",
 }
 _COLUMN_GAP = 2
 _Grid = list[list[Text]]
@@ -33,19 +35,15 @@ def print_consistency(out: Console, tables: Sequence[ConsistencyTable], names_sy
         for part in _fit(grid, out.width if wraps_lines(out) else math.inf):
             out.print()
             _print_grid(out, part)
-        if table.reasons or table.thin_cells or table.never_met:
+        if table.remarks:
             out.print()
-        for sentence in table.thin_cells:
-            print_indented(out, f"[yellow]thin[/]: {escape(visible(sentence))}", "  ")
-        for state, names, text in table.reasons:
-            print_indented(out, f"[{_STYLE_BY_STATE[state]}]{state}[/]: {escape(f'{names}. {text}')}", "  ")
-        if table.never_met:
-            print_indented(out, f"[dim]not covered[/]: {escape(visible(' '.join(table.never_met)))}", "  ")
+        for label, text in table.remarks:
+            print_indented(out, f"[{_STYLE_BY_LABEL[label]}]{label}[/]: {escape(visible(text))}", "  ")
 
 
 def _cell_text(cell: Cell) -> Text:
     return (
-        Text(cell.marked_text, "yellow") if cell.thin else Text(visible(cell.text), _STYLE_BY_STATE.get(cell.state, ""))
+        Text(cell.marked_text, "yellow") if cell.thin else Text(visible(cell.text), _STYLE_BY_LABEL.get(cell.state, ""))
     )
 
 

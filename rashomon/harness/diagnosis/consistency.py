@@ -126,6 +126,13 @@ class ConsistencyTable:
         """A sentence for each reason why the evidence of a `held` is thin."""
         return self.name_cells(lambda _, cell: [cell.thin] if cell.thin else [])
 
+    @property
+    def remarks(self) -> list[tuple[str, str]]:
+        """The label and the text of each line below the table."""
+        remarks = [("thin", sentence) for sentence in self.thin_cells]
+        remarks += [(state, f"{cells}. {text}") for state, cells, text in self.reasons]
+        return [*remarks, ("not covered", " ".join(self.never_met))] if self.never_met else remarks
+
     def name_cells(self, remarks_on: Callable[[str, Cell], Iterable[str]]) -> list[str]:
         """Return a sentence for each remark, with the cells to which it applies."""
         cells_by_remark: dict[str, dict[str, list[str]]] = {}

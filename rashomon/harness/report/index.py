@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -89,7 +90,7 @@ def describe_campaign(cases: int, unexpected: int) -> str:
 
 def index_page(campaign_directory: Path, directories: Sequence[Path]) -> str:
     """Return the HTML page that lists the given runs of a campaign, which must be ordered newest first."""
-    runs = [(_listed_run(directory), _link(campaign_directory, directory)) for directory in directories]
+    runs = [(_listed_run(directory), report_link(campaign_directory, directory)) for directory in directories]
     latest = latest_runs(run for run, _ in runs)
     unexpected = sum(not run.result.as_expected for run in latest)
     latest_directories = {run.result.directory for run in latest}
@@ -124,7 +125,7 @@ def _listed_run(directory: Path) -> ListedRun:
     return replace(run, status="running", result=replace(run.result, reason="In progress", headline="", error=None))
 
 
-def _link(campaign_directory: Path, directory: Path) -> str | None:
-    """Return the relative URL of a run's report, or None if the run has no report."""
-    report = directory / "report.html"
-    return quote(report.relative_to(campaign_directory).as_posix()) if report.is_file() else None
+def report_link(origin: Path, run_directory: Path) -> str:
+    """Return the URL of a run's report relative to the directory `origin`. Empty if the run has no report."""
+    report = run_directory / "report.html"
+    return quote(os.path.relpath(report.resolve(), origin.resolve())) if report.is_file() else ""

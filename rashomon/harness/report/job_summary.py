@@ -88,10 +88,8 @@ class JobSummary:
             lines = ([row.guarantee, *(cell.marked_text for cell in row.cells)] for row in table.rows)
             headings = [literal(table.system), *table.columns]
             blocks.append(markdown_table(headings, ([*map(literal, line)] for line in lines)))
-            remarks = [*(f"thin: {sentence}" for sentence in table.thin_cells), *map(str, table.reasons)]
-            remarks += [f"not covered: {' '.join(table.never_met)}"] if table.never_met else []
-            if remarks:
-                blocks.append("\n".join(f"- {prose(remark)}" for remark in remarks))
+            if table.remarks:
+                blocks.append("\n".join(f"- {prose(f'{label}: {text}')}" for label, text in table.remarks))
         if notes := self.notes[:limit]:
             blocks.append("\n".join(f"- {prose(note)}" for note in notes))
         for section in sorted(self.sections, key=lambda section: section.as_expected)[:limit]:

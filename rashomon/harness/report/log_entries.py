@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 
 from rashomon.harness.diagnosis.log_lines import LogLine
 
@@ -20,7 +21,7 @@ class Entry:
     time: int
     text: str
     replica: str = ""
-    folded: tuple[LogLine, ...] = ()
+    folded: tuple[Entry, ...] = ()
 
 
 def merge_with_events(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
@@ -29,21 +30,15 @@ def merge_with_events(lines: Sequence[LogLine], events: Iterable[Entry]) -> list
     Three or more consecutive lines of low priority are collapsed into one entry.
     """
     entries: list[Entry] = []
-    folded: list[LogLine] = []
-
-    def flush_folded() -> None:
-        if len(folded) >= _MIN_COLLAPSED_LINES:
-            entries.append(Entry("log", folded[0].time, "", folded=tuple(folded)))
-        else:
-            entries.extend(Entry("log", line.time, line.text, line.replica) for line in folded)
-        folded.clear()
-
     items: list[Entry | LogLine] = [*events, *lines]  # at equal times, events come before log lines
-    for item in sorted(items, key=lambda item: item.time):
-        if isinstance(item, LogLine) and item.rank >= _MAX_EXPANDED_LINES:
-            folded.append(item)
-            continue
-        flush_folded()
-        entries.append(item if isinstance(item, Entry) else Entry("log", item.time, item.text, item.replica))
-    flush_folded()
+    for is_minor, group in groupby(sorted(items, key=lambda item: item.time), _is_minor):
+        run = [item if isinstance(item, Entry) else Entry("log", item.time, item.text, item.replica) for item in group]
+        if is_minor and len(run) >= _MIN_COLLAPSED_LINES:
+            entries.append(Entry("log", run[0].time, "", folded=tuple(run)))
+        else:
+            entries += run
     return entries
+
+
+def _is_minor(item: Entry | LogLine) -> bool:
+    return isinstance(item, LogLine) and item.rank >= _MAX_EXPANDED_LINES

@@ -5,9 +5,10 @@ The checkers use the stricter `rashomon.harness.history.operations`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import starmap
 from typing import Any
 
 import msgspec
@@ -91,43 +92,38 @@ class DisplayedOperation:
 
 
 def read_operations(events: Iterable[Event]) -> list[DisplayedOperation]:
-    """Return the client operations of a history, ordered by invocation time. Events outside any operation are skipped."""
+    """Return the client operations of a history, ordered by invocation time."""
+    return sorted(starmap(display_operation, pair_leniently(events)), key=lambda operation: operation.call)
+
+
+def pair_leniently(events: Iterable[Event]) -> Iterator[tuple[Event, Event]]:
+    """Yield each invocation with its completion, which is empty if there is none. Other events are skipped."""
     pending: dict[str, Event] = {}
-    operations: list[DisplayedOperation] = []
     for event in events:
         process = event.get("process")
         if process in (NEMESIS, HARNESS) or not isinstance(process, int | str) or as_integer(event.get("time")) is None:
             continue
-        name = plain_text(process, 40)
-        invocation = pending.pop(name, None)
+        invocation = pending.pop(str(process), None)
         if event.get("type") == "invoke":
             if invocation is not None:
-                operations.append(_operation(name, invocation, None))
-            pending[name] = event
+                yield invocation, {}
+            pending[str(process)] = event
         elif invocation is not None and event.get("type") in OUTCOMES:
-            operations.append(_operation(name, invocation, event))
-    operations.extend(_operation(name, event, None) for name, event in pending.items())
-    return sorted(operations, key=lambda operation: operation.call)
+            yield invocation, event
+    for invocation in pending.values():
+        yield invocation, {}
 
 
 def operation_of_finding(operation: dict[str, Any], proof: Sequence[dict[str, Any]]) -> DisplayedOperation:
     """Convert an operation of a finding whose operations are `proof` (see `rashomon.harness.checkers.result.Finding`)."""
-    outcome = operation.get("type")
-    result = operation.get("result")
-    steps = _steps(operation, operation)
-    has_result = steps is None and (result is not None or _is_successful_read(operation))
-    return DisplayedOperation(
-        process=plain_text(operation.get("process"), 40),
-        f=plain_text(operation.get("f"), 60),
-        key=_key(operation),
-        outcome=outcome if outcome in OUTCOMES else "info",
-        call=as_integer(operation.get("call")) or 0,
-        returned=as_integer(operation.get("return")),
-        value=_value(operation.get("value")) if steps is None else steps,
-        result=(abbreviate_result(operation, proof) or value_text(result)) if has_result else None,
-        error=_optional(operation.get("error"), 300),
-        replica=_optional(operation.get("replica"), 200),
-        index=as_integer(operation.get("index")),
+    invoked, completed = ({**operation, "time": operation.get(name)} for name in ("call", "return"))
+    displayed = display_operation(invoked, completed)
+    result = displayed.result and (abbreviate_result(operation, proof) or displayed.result)
+    # A null `result` can mean a read of null, or no result at all.
+    has_result = operation.get("result") is not None or (displayed.outcome == "ok" and displayed.f in RETURNING)
+    return replace(
+        displayed,
+        result=result if has_result else None,
         name=plain_text(operation.get("name", ""), 20),
         before=tuple(plain_text(name, 20) for name in as_list(operation.get("before"))),
         statements=tuple(plain_text(line, 600) for line in as_list(operation.get("statements"))),
@@ -135,40 +131,38 @@ def operation_of_finding(operation: dict[str, Any], proof: Sequence[dict[str, An
     )
 
 
-def _is_successful_read(operation: dict[str, Any]) -> bool:
-    # In a finding, a null `result` can mean a read of null or no result at all.
-    return operation.get("type") == "ok" and plain_text(operation.get("f")) in RETURNING
-
-
-def _operation(process: str, invoked: Event, completed: Event | None) -> DisplayedOperation:
-    last = completed or {}
-    value, result = _value_and_result(invoked, last)
+def display_operation(invoked: Event, completed: Event) -> DisplayedOperation:
+    value, result = _value_and_result(invoked, completed)
     return DisplayedOperation(
-        process=process,
+        process=plain_text(invoked.get("process"), 40),
         f=plain_text(invoked.get("f"), 60),
-        key=_key(invoked),
-        outcome=last.get("type", "info"),
+        key=_optional(invoked.get("key"), 200) or None,
+        outcome=completed["type"] if completed.get("type") in OUTCOMES else "info",
         call=as_integer(invoked.get("time")) or 0,
-        returned=as_integer(last.get("time")),
+        returned=as_integer(completed.get("time")),
         value=value,
         result=result,
-        error=_optional(last.get("error"), 300),
-        replica=_optional(last.get("replica", invoked.get("replica")), 200),
+        error=_optional(completed.get("error"), 300),
+        replica=_optional(completed.get("replica", invoked.get("replica")), 200),
         index=as_integer(invoked.get("index")),
-        attempts=as_integer(last.get("attempts")) or 1,
+        attempts=as_integer(completed.get("attempts")) or 1,
         first_replica=_optional(invoked.get("replica"), 200),
     )
 
 
 def _value_and_result(invoked: Event, completed: Event) -> tuple[str | None, str | None]:
-    if (steps := _steps(invoked, completed)) is not None:
-        return steps, None
+    """Format the argument and the result of an operation. The steps of a transaction include the values that it read."""
+    value = invoked.get("value")
+    if invoked.get("f") in (TRANSACTION, TXN):
+        in_elle_form = completed.get("value") if completed.get("type") == "ok" else None
+        return plain_text(show_steps(completed.get("result") or in_elle_form or value)), None
     if invoked.get("f") == TRIAL:
         with suppress(msgspec.ValidationError):  # another tool's operation may have the same name
             result = msgspec.convert(completed.get("result"), TrialResult | None)
-            schedule = msgspec.convert(invoked.get("value"), Schedule)
+            schedule = msgspec.convert(value, Schedule)
             return describe_schedule(schedule), (result and describe_statuses(result)) or None
-    return _value(invoked.get("value")), value_text(completed["result"]) if "result" in completed else None
+    argument = None if value is None else value_text(value)
+    return argument, value_text(completed["result"]) if "result" in completed else None
 
 
 def describe_schedule(schedule: Schedule) -> str:
@@ -186,23 +180,6 @@ def describe_schedule(schedule: Schedule) -> str:
 
 def describe_statuses(result: TrialResult) -> str:
     return ", ".join(str(response.status or "none") for response in (*result.earlier_attempts, *result.responses))
-
-
-def _steps(invoked: Mapping[str, Any], completed: Mapping[str, Any]) -> str | None:
-    """Format the steps of a transaction, including the values that it read. Return None for any other operation."""
-    if invoked.get("f") not in (TRANSACTION, TXN):
-        return None
-    in_elle_form = completed.get("value") if completed.get("type") == "ok" else None
-    return plain_text(show_steps(completed.get("result") or in_elle_form or invoked.get("value")))
-
-
-def _key(operation: Mapping[str, Any]) -> str | None:
-    key = operation.get("key")
-    return None if key == "" else _optional(key, 200)
-
-
-def _value(value: Any) -> str | None:
-    return None if value is None else value_text(value)
 
 
 def _optional(value: Any, limit: int) -> str | None:

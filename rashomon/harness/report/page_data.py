@@ -25,23 +25,11 @@ from rashomon.harness.report.pictures.finding import FindingView
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import plain_text
 
+_TEXT_COLUMNS = ("process", "f", "key", "replica", "value", "result", "error")
+"""The fields of an operation that are strings. Results share the table of values."""
 
-class _StringTable:
-    """A list of distinct strings in order of first use, so that each string can be stored as an index."""
-
-    def __init__(self) -> None:
-        self.texts: list[str] = []
-        self._positions: dict[str, int] = {}
-
-    def position(self, text: str | None) -> int:
-        """Return the index of a string, adding the string if it is new. Return -1 for None."""
-        if text is None:
-            return -1
-        index = self._positions.get(text)
-        if index is None:
-            index = self._positions[text] = len(self.texts)
-            self.texts.append(text)
-        return index
+_StringTable = dict[str, int]
+"""The index of each distinct string, in order of first use."""
 
 
 def page_data(
@@ -58,12 +46,12 @@ def page_data(
     """Return all data for a report's timeline. `end` is the run's end in nanoseconds, and `total` its number of
     operations.
     """
-    texts = {name: _StringTable() for name in ("process", "f", "key", "replica", "value", "error")}
+    texts: dict[str, _StringTable] = {name: {} for name in _TEXT_COLUMNS if name != "result"}
     final_reads = final_reads_begin(notes)
     return {
         "end": max(1, _micro(end)),
         "operations": _columns(operations, texts),
-        "texts": {name: column.texts for name, column in texts.items()},
+        "texts": {name: list(table) for name, table in texts.items()},
         "covered": _covered(operations, total),
         "total": total,
         "faults": [_fault(fault) for fault in faults],
@@ -114,10 +102,7 @@ def _covered(operations: Sequence[DisplayedOperation], total: int) -> list[int] 
 
 
 def _columns(operations: Sequence[DisplayedOperation], texts: dict[str, _StringTable]) -> dict[str, list[int]]:
-    columns: dict[str, list[int]] = {
-        name: []
-        for name in ("call", "took", "outcome", "index", "process", "f", "key", "replica", "value", "result", "error")
-    }
+    columns: dict[str, list[int]] = {name: [] for name in ("call", "took", "outcome", "index", *_TEXT_COLUMNS)}
     call = index = 0
     for operation in operations:
         called = _micro(operation.call)
@@ -126,13 +111,9 @@ def _columns(operations: Sequence[DisplayedOperation], texts: dict[str, _StringT
         columns["took"].append(-1 if returned is None else max(0, _micro(returned) - called))
         columns["outcome"].append(OUTCOMES.index(operation.outcome))
         columns["index"].append((operation.index or 0) - index)
-        columns["process"].append(texts["process"].position(operation.process))
-        columns["f"].append(texts["f"].position(operation.f))
-        columns["key"].append(texts["key"].position(operation.key))
-        columns["replica"].append(texts["replica"].position(operation.replica))
-        columns["value"].append(texts["value"].position(operation.value))
-        columns["result"].append(texts["value"].position(operation.result))
-        columns["error"].append(texts["error"].position(operation.error))
+        for name in _TEXT_COLUMNS:
+            table, text = texts["value" if name == "result" else name], getattr(operation, name)
+            columns[name].append(-1 if text is None else table.setdefault(text, len(table)))
         call, index = called, operation.index or 0
     return columns
 
@@ -171,7 +152,7 @@ def _finding(finding: FindingView, shown: Sequence[DisplayedOperation], keys: _S
     rows = [row for row, operation in enumerate(shown) if (operation.process, _micro(operation.call)) in wanted]
     return {
         "anomaly": finding.lines.label,
-        "key": keys.position(finding.key) if finding.key in keys.texts else -1,
+        "key": keys.get(finding.key or "", -1),
         "from": _micro(finding.began),
         "to": _micro(finding.ended),
         "rows": rows,

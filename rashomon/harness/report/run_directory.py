@@ -195,11 +195,9 @@ def _read_text(path: Path, problems: list[str]) -> str | None:
         return None
     try:
         return path.read_text("utf-8", errors="replace")
-    except FileNotFoundError:
-        problems.append(f"{path.name} is missing: the run ended before it was written.")
     except OSError as error:
-        problems.append(f"{path.name} can't be read: {error.strerror or error}.")
-    return None
+        problems.append(_describe_unreadable(path, error))
+        return None
 
 
 def _open_lines(path: Path, problems: list[str]) -> Sequence[dict[str, Any]]:
@@ -208,11 +206,15 @@ def _open_lines(path: Path, problems: list[str]) -> Sequence[dict[str, Any]]:
         if lines.error is not None:
             problems.append(f"{path.name} is damaged; only the part before the damage is shown: {lines.error}.")
         return lines
-    except FileNotFoundError:
-        problems.append(f"{path.name} is missing: the run ended before anything was written to it.")
     except OSError as error:
-        problems.append(f"{path.name} can't be read: {error.strerror or error}.")
-    return ()
+        problems.append(_describe_unreadable(path, error))
+        return ()
+
+
+def _describe_unreadable(path: Path, error: OSError) -> str:
+    if isinstance(error, FileNotFoundError):
+        return f"{path.name} is missing: the run ended before it was written."
+    return f"{path.name} can't be read: {error.strerror or error}."
 
 
 def _read_logs(path: Path, problems: list[str]) -> dict[str, str]:
@@ -223,7 +225,7 @@ def _read_logs(path: Path, problems: list[str]) -> dict[str, str]:
         except FileNotFoundError:
             continue
         except OSError as error:
-            problems.append(f"{file.name} can't be read: {error.strerror or error}.")
+            problems.append(_describe_unreadable(file, error))
     return logs
 
 

@@ -23,7 +23,7 @@ from rashomon.harness.checkers.run.fault_evidence import describe_failed_healing
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.text import counted
+from rashomon.harness.text import counted, list_first
 
 _SHORT_FAULT_SECONDS = 1.0
 """A fault shorter than this is not reported as an outage, because no operation may have had time to succeed."""
@@ -82,9 +82,8 @@ def caveats(history: Sequence[Event]) -> list[str]:
         ]
         if outages:
             number = f"{len(outages)} of {counted(len(faults), 'fault')}"
-            more = f" and {len(outages) - _MAX_LISTED} more" if len(outages) > _MAX_LISTED else ""
-            listed = ", ".join(outages[:_MAX_LISTED])
-            warnings.append(f"no operation succeeded during {number}, until healing began: {listed}{more}")
+            listed = list_first(outages, _MAX_LISTED)
+            warnings.append(f"no operation succeeded during {number}, until healing began: {listed}")
         if (measured["longest_unavailable_seconds"] or 0) >= _LONG_OUTAGE_SECONDS:
             begin, end = measured["longest_unavailable_window"]
             warnings.append(f"no operation succeeded for {end - begin:.1f} s ({begin:.1f} to {end:.1f} s)")

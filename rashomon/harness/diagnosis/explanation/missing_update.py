@@ -71,7 +71,7 @@ class MissingUpdate:
         if self.node in receipts:
             return self._lost_after_receipt(element, carriers, receipts)
         # n1: write 1   (a snapshot to n2)   1 from n2 to n3       the route is unknown, but the value has arrived
-        if any(message.target == self.node and message.arrival_ns <= self.read_ns for message in carriers):
+        if self._arrived(carriers):
             return None
         is_uncertain = fields.may_have_received(self.node, self.added_ns, self.read_ns)
         may_be_late = self.acknowledged_ns is not None and not (is_uncertain or self.is_before_read)
@@ -126,6 +126,9 @@ class MissingUpdate:
             return f"{element} never came back to {self.node}"
         return f"{self.node} never received {element}"
 
+    def _arrived(self, messages: Iterable[SentMessage]) -> list[SentMessage]:
+        return [message for message in messages if message.target == self.node and message.arrival_ns <= self.read_ns]
+
     def _late_arrival(self, carriers: Iterable[SentMessage]) -> SentMessage | None:
         arrived = (message for message in carriers if message.target == self.node and message.delivery.arrival_ns)
         late = (message for message in arrived if message.arrival_ns > self.read_ns)
@@ -151,10 +154,8 @@ class MissingUpdate:
 
     def _lost_by_origin(self, element: int | str, carriers: Sequence[SentMessage]) -> TracedCause:
         sent = [message for message in carriers if message.source == self.node]
-        returned = [
-            message for message in carriers if message.target == self.node and message.arrival_ns <= self.read_ns
-        ]
-        returned = [message for message in returned if message.arrival_ns > self.added_ns]  # not the forwarded request
+        # The forwarded request does not count.
+        returned = [message for message in self._arrived(carriers) if message.arrival_ns > self.added_ns]
         summary = f"{self.node} received {element} from {self.forwarder or 'a client'} at {seconds(self.added_ns)}"
         if returned:
             summary += f" and from {returned[-1].source} at {seconds(returned[-1].arrival_ns)}"
@@ -164,9 +165,7 @@ class MissingUpdate:
     def _lost_after_receipt(
         self, element: int | str, carriers: Sequence[SentMessage], receipts: dict[str, SentMessage]
     ) -> TracedCause:
-        arrived = [
-            message for message in carriers if message.target == self.node and message.arrival_ns <= self.read_ns
-        ]
+        arrived = self._arrived(carriers)
         first, last = receipts[self.node], max(arrived, key=lambda message: message.arrival_ns)
         summary = f"{self.node} received {element} from {first.source} at {seconds(first.arrival_ns)}"
         if first.arrival_ns >= self.read_began_ns:
@@ -193,11 +192,11 @@ class MissingUpdate:
             fault = self.hindrance()
             return TracedCause(f"it was written during {fault.title}" if fault else "", messages)
         if failed:
-            attempts = self._describe_attempts(failed, f" to {_names(message.target for message in failed)}")
+            attempts = self._describe_attempts(failed, f" to {name_replicas(message.target for message in failed)}")
             return TracedCause(f"nobody sent it to {self.node}; {attempts}", messages)
         if not receipts:
             return TracedCause(f"{self.origin} got it from a client, and never sent it to another node", [])
-        reason = f"{_names(holders)} had it, but nobody sent it to {self.node}"
+        reason = f"{name_replicas(holders)} had it, but nobody sent it to {self.node}"
         return TracedCause(reason, list(receipts.values())[:_MAX_ATTEMPTS])
 
     def _describe_attempts(self, attempts: Sequence[SentMessage], receivers: str) -> str:
@@ -207,7 +206,7 @@ class MissingUpdate:
         else:
             count = "twice" if len(attempts) == 2 else f"{len(attempts):,} times"
         fates = _describe_fates(self.traffic, attempts)
-        return f"{_names(senders)} sent it{receivers} {count}, {_when(attempts)}, and {fates}"
+        return f"{name_replicas(senders)} sent it{receivers} {count}, {_when(attempts)}, and {fates}"
 
     def _describe_kills(self, receipts: dict[str, SentMessage]) -> str:
         """Return a sentence if every node that had the element was killed afterwards."""
@@ -216,7 +215,7 @@ class MissingUpdate:
         times = [stop.time_ns for stop in kills if stop is not None]
         if len(times) < len(kills):
             return ""
-        return f" {_names(held_from)} {'was killed at' if len(times) == 1 else 'were killed by'} {seconds(max(times))}."
+        return f" {name_replicas(held_from)} {'was killed at' if len(times) == 1 else 'were killed by'} {seconds(max(times))}."
 
 
 def undelivered_before(traffic: Traffic, node: str, read_ns: int) -> TracedCause | None:
@@ -230,7 +229,7 @@ def undelivered_before(traffic: Traffic, node: str, read_ns: int) -> TracedCause
         return None
     count = counted(len(missed), "message")
     summary = (
-        f"{node} never received {count} that {_names(message.source for message in missed)} sent {_when(missed)}: "
+        f"{node} never received {count} that {name_replicas(message.source for message in missed)} sent {_when(missed)}: "
         f"{_describe_fates(traffic, missed)}. An update is missing for good unless a later message makes up for it."
     )
     return TracedCause(summary, _first_and_last(missed))
@@ -274,5 +273,5 @@ def _first_and_last(messages: Sequence[SentMessage]) -> list[SentMessage]:
     return [*messages[: _MAX_ATTEMPTS - 1], *messages[_MAX_ATTEMPTS - 1 :][-1:]]
 
 
-def _names(nodes: Iterable[str]) -> str:
+def name_replicas(nodes: Iterable[str]) -> str:
     return list_names(sorted(set(nodes), key=replica_order))

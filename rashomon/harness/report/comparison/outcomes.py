@@ -16,7 +16,7 @@ from typing import Literal, NamedTuple
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import canonical, show_steps
-from rashomon.harness.report.operations import DisplayedOperation, read_operations
+from rashomon.harness.report.operations import DisplayedOperation, display_operation, pair_leniently
 from rashomon.harness.report.text import plain_text, shorten_with_length
 from rashomon.node.describe import describe_operation
 
@@ -70,17 +70,12 @@ class OutcomeComparison:
 
 def read_completed_operations(events: Sequence[Event]) -> list[ComparedOperation]:
     """Return the operations that have a recorded outcome. An operation that was pending when the history ended has none."""
-    events_by_key = {
-        (plain_text(event.get("process"), 40), str(event.get("type")), str(event.get("time"))): event
-        for event in events
-    }
-    operations = []
-    for displayed in read_operations(events):
-        invocation = events_by_key.get((displayed.process, "invoke", str(displayed.call)))
-        completion = events_by_key.get((displayed.process, displayed.outcome, str(displayed.returned)))
-        if invocation is not None and completion is not None:
-            operations.append(ComparedOperation(displayed, invocation, completion))
-    return operations
+    operations = [
+        ComparedOperation(display_operation(invocation, completion), invocation, completion)
+        for invocation, completion in pair_leniently(events)
+        if completion
+    ]
+    return sorted(operations, key=lambda operation: operation.displayed.call)
 
 
 def compare_outcomes(first: Sequence[ComparedOperation], second: Sequence[ComparedOperation]) -> OutcomeComparison:

@@ -14,17 +14,16 @@ just taken over as leader, they diverge at that failover, because one run lost d
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from dataclasses import dataclass
 from difflib import SequenceMatcher
 from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
-from urllib.parse import quote
 
 from rashomon.harness.report.comparison.outcomes import ComparedOperation, OutcomeComparison, compare_outcomes
 from rashomon.harness.report.comparison.run import ComparedRun, column_titles, different_settings, read_compared_run
+from rashomon.harness.report.index import report_link
 from rashomon.harness.report.narration.narrator import Line, Narrator
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.text import plain_text
@@ -215,13 +214,8 @@ def comparison_page(title: str, runs: tuple[ComparedRun, ComparedRun], directory
         "compare.html",
         title=title,
         runs=runs,
-        links=[_link(directory, compared.directory / "report.html") for compared in runs],
+        links=[report_link(directory, compared.directory) for compared in runs],
         comparison=compare_runs(runs),
         style=style("base.css", "compare.css"),
         policy=policy(),
     )
-
-
-def _link(directory: Path, report: Path) -> str:
-    """Return the relative URL of a report; empty if there is none."""
-    return quote(Path(os.path.relpath(report.resolve(), directory.resolve())).as_posix()) if report.is_file() else ""

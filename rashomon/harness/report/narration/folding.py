@@ -15,6 +15,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import groupby
 
 from rashomon.harness.diagnosis.fault_timeline import replica_order
 from rashomon.harness.history.deliveries import Delivery
@@ -233,15 +234,11 @@ def _keep(section: Sequence[StoryRow], quota: int) -> list[StoryRow]:
 
 def _omit(rows: Iterable[StoryRow], omitted: set[int]) -> list[StoryRow]:
     """Replace each run of omitted rows with a note. `omitted` has the `id` of these rows. Short runs stay as they are."""
-    runs: list[list[StoryRow]] = []
-    for row in rows:
-        if runs and id(row) in omitted and id(runs[-1][0]) in omitted:
-            runs[-1].append(row)
-        else:
-            runs.append([row])
-    return [
-        row for run in runs for row in (run if len(run) < _MIN_OMITTED else [StoryRow(_all_events(run), "omitted")])
-    ]
+    kept: list[StoryRow] = []
+    for is_omitted, group in groupby(rows, lambda row: id(row) in omitted):
+        run = list(group)
+        kept += [StoryRow(_all_events(run), "omitted")] if is_omitted and len(run) >= _MIN_OMITTED else run
+    return kept
 
 
 def _all_events(rows: Iterable[StoryRow]) -> list[StoryEvent]:

@@ -33,7 +33,9 @@ def narrate_overview(
     """
     narrator = Narrator(protocol, detailed=False)
     lines = [*(_select_steps(steps, protocol, narrator) if steps else _select_operations(events, narrator))]
-    lines += _select_faults(events, narrator, has_trace=bool(steps))
+    # A trace already has the kills, pauses and wipes.
+    faults = (fault for fault in find_injections(events) if not (steps and fault.fault in HEALING_STEPS))
+    lines += (event.line for event in fault_events(faults, (), None, narrator))
     lines += _select_new_leaders(statuses, narrator)
     return sorted(lines, key=lambda line: line.time_ns)
 
@@ -92,24 +94,6 @@ def _select_operations(events: Sequence[Event], narrator: Narrator) -> Iterator[
             yield narrator.request(event["time"], replica, client, event)
         else:
             yield narrator.reply(event["time"], replica, client, event, event)
-
-
-def _select_faults(events: Sequence[Event], narrator: Narrator, has_trace: bool) -> Iterator[Line]:
-    """Yield a line for each start and end of a fault.
-
-    Kills, pauses and wipes are skipped if the run has a trace, because the trace already contains them.
-    """
-    for injection in find_injections(events):
-        fault, applied_at, healed_at = injection.fault, injection.applied_at, injection.healed_at
-        if applied_at is None:
-            continue
-        if fault not in HEALING_STEPS:
-            yield from (event.line for event in fault_events([injection], (), 0, narrator))
-        elif not has_trace:
-            for replica in injection.targets:
-                yield narrator.replica_event(applied_at, replica, fault)
-                if healed_at is not None:
-                    yield narrator.replica_event(healed_at, replica, HEALING_STEPS[fault])
 
 
 def _select_new_leaders(statuses: Iterable[Fields], narrator: Narrator) -> Iterator[Line]:
