@@ -18,7 +18,8 @@ from rashomon.harness.campaign.case_names import without_shared_parts
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.evidence_summary import join_outages
+from rashomon.harness.runs.evidence_summary import caveats
+from tests.harness.runs.test_evidence_summary import fault, operations
 from tests.simulation.simulator.programs.support import needs_tracer
 from tests.support.programs import program
 from tests.support.wired import require_networks
@@ -304,13 +305,14 @@ def test_a_long_proof_is_cut_unless_verbose(capsys: pytest.CaptureFixture[str]) 
             assert "T2 must precede" in output and output.endswith("report: report.html\n")
 
 
-def test_two_warnings_about_outages_share_a_line() -> None:
-    during = "no operation succeeded during 1 of 9 faults, until healing began: kill #6 (13.7 to 15.2 s)"
-    longest, unhealed = "no operation succeeded for 15.2 s (5.2 to 20.4 s)", "healing kill #2 failed: no space"
-    assert join_outages([during, longest, unhealed]) == snapshot(
-        ["no operation succeeded during 1 of 9 faults, and once for 15.2 s", "healing kill #2 failed: no space"]
+def test_two_warnings_about_outages_share_a_line(capsys: pytest.CaptureFixture[str]) -> None:
+    faults = [event for number in range(1, 6) for event in fault(number, "kill", {"n1": "leader"})]
+    warnings = caveats([*operations(1, 16.2, *range(18, 30)), *faults])
+    unhealed = "healing kill #2 failed: no space"
+    print_verdict(console(), RunResult(Path(), verdict="valid", caveats=[*warnings, unhealed]))
+    assert capsys.readouterr().out.splitlines()[1:] == snapshot(
+        ["    no operation succeeded during 5 of 5 faults, and once for 15.2 s", "    healing kill #2 failed: no space"]
     )
-    assert join_outages([during, unhealed]) == [during, unhealed]
 
 
 def test_doubts_about_a_client_that_passed_its_check_need_verbose(capsys: pytest.CaptureFixture[str]) -> None:

@@ -44,7 +44,6 @@ from rashomon.harness.report.narration.story import Story
 from rashomon.harness.report.page import is_advice_optional, notes_on_client
 from rashomon.harness.report.summary import limits_sentence, shrink_command, silent_sentence, warning_sentences
 from rashomon.harness.run_result import RunResult, describe_unexpected
-from rashomon.harness.runs.evidence_summary import join_outages
 from rashomon.harness.runs.simulated_steps import is_timing_note
 from rashomon.harness.text import counted, list_first
 
@@ -144,15 +143,12 @@ def _print_reason(
     out: Console, result: RunResult, point: CheckedPoint | None, whole_story: bool, verbose: bool
 ) -> None:
     """Print the verdict and its reason, followed by what supports or weakens it."""
-    verdict, reason, lost = result.verdict, result.reason, result.gone
+    verdict, reason = result.verdict, result.reason
     expected = ", as expected" if result.as_expected else f" ({describe_unexpected(result)})"
     room = out.width - len(f"  {verdict}{expected}: ")
     if result.findings and verdict == "violation":  # the reason is the first finding, which is printed later
         count = counted(result.findings_total, "finding")
         reason = f"{result.headline} ({count})" if result.headline else count
-        if lost and result.headline and lost.lower().startswith(result.headline.lower()):
-            reason = f"{lost}; {count}"  # the headline is the beginning of this sentence
-            reason, lost = reason if verbose else without_asides(reason, room), None
     elif verdict == "valid" and not verbose:
         reason = without_asides(without_other_outcomes(reason), room)
     is_headline = point is not None and point.statement == result.headline
@@ -166,13 +162,13 @@ def _print_reason(
         is_shown = not set(result.anomalies).isdisjoint(result.expected_anomalies)
         hint = "; if the same bug causes the unexpected anomalies, list them in `expect` under `tolerate`"
         _print_line(out, result.mismatch + hint if is_shown else result.mismatch, "bold red")
-    _print_line(out, lost, "red", brief=not verbose)
+    _print_line(out, result.gone, "red", brief=not verbose)
     _print_line(out, result.rests_on and f"based on {result.rests_on}", brief=not verbose)
     _print_line(out, silent_sentence(result), "yellow")
     # In a run that mixes levels, a violation can have the name of an anomaly that a weaker level allows.
     if verdict != "violation" and (allowed := dict.fromkeys(finding.anomaly for finding in result.allowed)):
         _print_line(out, f"anomalies that this isolation level allows: {', '.join(allowed)}")
-    for caveat in result.caveats if verbose else join_outages(result.caveats):
+    for caveat in result.caveats:
         _print_line(out, caveat, "yellow", brief=not verbose)
 
 

@@ -134,18 +134,16 @@ def headline(result: RunResult, shown: ShownFindings, point: CheckedPoint | None
     if not shown.findings:
         return Headline("A violation was found")
     # The report shows this finding below the headline, so the two must agree.
-    return headline_of_finding(shown.findings[0], shown, result.gone)
+    return headline_of_finding(shown.findings[0], shown)
 
 
-def headline_of_finding(finding: FindingView, shown: ShownFindings, gone: str | None = None) -> Headline:
-    """Return the headline of one finding. Without a cause, `gone` is used, which counts the lost operations."""
+def headline_of_finding(finding: FindingView, shown: ShownFindings) -> Headline:
+    """Return the headline of one finding."""
     if cause := shown.describe_cause(finding):
         return cause
     first_line = finding.lines.headline.rstrip(".")
     if shown.has_steps or finding.checker == FLOWS:
         return Headline(first_line)
-    if gone and finding.anomaly != RESURRECTED_KEY:
-        return Headline(_first_clause(gone))
     if is_invariant(finding.checker):
         # The anomaly's name is the rule that was violated. A finding with a single line is too long for a headline.
         return Headline(first_line if "\n" in finding.sentence else "A protocol invariant was violated")
@@ -180,9 +178,3 @@ def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
         return ""
     stored = stored_before_reply(steps, lost.f, lost.key, lost.value or "")
     return f"{lost.replica} replied before any other replica had the write on disk" if stored == (lost.replica,) else ""
-
-
-def _first_clause(sentence: str) -> str:
-    """Return the beginning of a sentence, up to its first colon, semicolon or parenthesis, with a capital first letter."""
-    clause = sentence.partition(":")[0].partition(";")[0].partition(" (")[0]
-    return capitalize(clause)

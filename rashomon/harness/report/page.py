@@ -37,7 +37,6 @@ from rashomon.harness.report.page_header import (
     file_figures,
     key_figures,
     lead_lines,
-    loss_line,
     page_warnings,
     setup_rows,
     strongest_model,
@@ -59,6 +58,7 @@ from rashomon.harness.run_result import RunResult, describe_unexpected
 from rashomon.harness.sources import is_description_path
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import advice_for
+from rashomon.harness.text import capitalize
 
 _MAX_FINDINGS_IN_LOG = 5
 _PASSED_CHECK = "The client passed its check. If you still suspect it:"
@@ -125,7 +125,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         unexpected=describe_unexpected(result),
         success_fraction=success_fraction(result),
         lead=lead_lines(result, findings, why),
-        lost=loss_line(result),
+        lost=capitalize(result.gone or ""),
         shrink=shrink_command(result) if run.is_run else "",
         checked=run.checked,
         is_run=run.is_run,

@@ -52,16 +52,6 @@ def lead_lines(result: RunResult, findings: Sequence[FindingView], why: str) -> 
     return list(filter(None, [why, *reason]))
 
 
-def loss_line(result: RunResult) -> str:
-    """Return the sentence about lost operations. If the headline is its first clause, return only the remainder."""
-    line = result.gone or ""
-    if line.casefold().startswith(result.headline.casefold()):
-        line = line[len(result.headline) :].lstrip(":; ")
-        if line.startswith("("):
-            line = line[1:].replace(")", "", 1)
-    return capitalize(line)
-
-
 def strongest_model(result: RunResult) -> list[KeyFigure]:
     """Return a key figure for the strongest consistency model that holds. Empty if the `consistency` checker did not run."""
     strongest = result.statistics("consistency").get("strongest")

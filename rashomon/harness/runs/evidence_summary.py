@@ -7,11 +7,11 @@ verdict:
 
     no operation succeeded during 1 of 9 faults, until healing began: kill #6 (13.7 to 15.2 s)
     no operation succeeded for 15.2 s (5.2 to 20.4 s)
+    no operation succeeded during 1 of 9 faults (kill #6), and once for 15.2 s (5.2 to 20.4 s)
 """
 
 from __future__ import annotations
 
-import re
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
@@ -29,7 +29,6 @@ _SHORT_FAULT_SECONDS = 1.0
 """A fault shorter than this is not reported as an outage, because no operation may have had time to succeed."""
 _LONG_OUTAGE_SECONDS = 5.0
 _MAX_LISTED = 3
-_OUTAGE = re.compile(r"no operation succeeded (during \d+ of \d+ faults?|for [\d.]+ s)")
 NETWORK, CRASH, LEADER = "network faults", "crashes", "leader faults"
 
 
@@ -71,31 +70,30 @@ def _with_untested(sentence: str, untested: Sequence[str]) -> str:
 def caveats(history: Sequence[Event]) -> list[str]:
     """Return warnings about long outages and failed healings, which make a verdict weaker than the run's size suggests."""
     injections = find_injections(history)
-    warnings = []
-    if measured := measure(history):
-        verified = {injection.number for injection in injections if injection.proof == "verified"}
-        faults = [fault for fault in measured["progress"] if fault["number"] in verified]
-        outages = [
-            f"{fault['fault']} #{fault['number']} ({fault['from']:.1f} to {fault['to']:.1f} s)"
-            for fault in faults
-            if not fault["succeeded"] and fault["busy_seconds"] >= _SHORT_FAULT_SECONDS
-        ]
-        if outages:
-            number = f"{len(outages)} of {counted(len(faults), 'fault')}"
-            listed = list_first(outages, _MAX_LISTED)
-            warnings.append(f"no operation succeeded during {number}, until healing began: {listed}")
-        if (measured["longest_unavailable_seconds"] or 0) >= _LONG_OUTAGE_SECONDS:
-            begin, end = measured["longest_unavailable_window"]
-            warnings.append(f"no operation succeeded for {end - begin:.1f} s ({begin:.1f} to {end:.1f} s)")
-    return [*warnings, *filter(None, [describe_failed_healings(injections)])]
+    return list(filter(None, [_describe_outages(history, injections), describe_failed_healings(injections)]))
 
 
-def join_outages(warnings: Sequence[str]) -> list[str]:
-    """Return the result of `caveats`, with its two warnings about outages joined into one short sentence."""
-    during, longest = (_OUTAGE.match(warning) for warning in [*warnings, "", ""][:2])
-    if during is None or longest is None:
-        return [*warnings]
-    return [f"{during[0]}, and once {longest[1]}", *warnings[2:]]
+def _describe_outages(history: Sequence[Event], injections: Sequence[RecordedInjection]) -> str:
+    if not (measured := measure(history)):
+        return ""
+    longest = ""
+    if (measured["longest_unavailable_seconds"] or 0) >= _LONG_OUTAGE_SECONDS:
+        begin, end = measured["longest_unavailable_window"]
+        longest = f"for {end - begin:.1f} s ({begin:.1f} to {end:.1f} s)"
+    verified = {injection.number for injection in injections if injection.proof == "verified"}
+    faults = [fault for fault in measured["progress"] if fault["number"] in verified]
+    period_by_title = {
+        f"{fault['fault']} #{fault['number']}": f"{fault['from']:.1f} to {fault['to']:.1f} s"
+        for fault in faults
+        if not fault["succeeded"] and fault["busy_seconds"] >= _SHORT_FAULT_SECONDS
+    }
+    if not period_by_title:
+        return longest and f"no operation succeeded {longest}"
+    opening = f"no operation succeeded during {len(period_by_title)} of {counted(len(faults), 'fault')}"
+    if longest:
+        return f"{opening} ({list_first(list(period_by_title), _MAX_LISTED)}), and once {longest}"
+    outages = [f"{title} ({period})" for title, period in period_by_title.items()]
+    return f"{opening}, until healing began: {list_first(outages, _MAX_LISTED)}"
 
 
 def _windows(injections: Sequence[RecordedInjection]) -> list[tuple[int, int]]:

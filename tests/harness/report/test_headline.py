@@ -149,9 +149,7 @@ def test_of_several_leaders_only_terms_say_who_took_over():
 )
 def test_without_a_takeover_after_the_write_the_headline_says_only_what_was_seen(roles):
     lost_summary = "at least 13 acknowledged writes are gone (keys x; acknowledged at 2.0 s)"
-    assert title("violation", read(finding()), lost_summary, roles=roles) == snapshot(
-        "At least 13 acknowledged writes are gone"
-    )
+    assert title("violation", read(finding()), lost_summary, roles=roles) == snapshot("A write was lost")
     assert title("violation", read(finding()), roles=roles) == snapshot("A write was lost")
 
 

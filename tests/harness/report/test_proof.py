@@ -145,7 +145,7 @@ def test_no_sentence_is_shown_twice(tmp_path, checker, gone):
     html = report_page(RunDirectory(tmp_path, results))[0]
     text = Page(html[html.index("<header") : html.index("</main>")].replace("<main>", "")).text
     assert text.count("Something went wrong") == text.count("This is the detail") == 1
-    assert text.count("3 acknowledged writes") == text.count("Key k") == bool(gone)
+    assert text.count("3 acknowledged writes") == text.count("(key k)") == bool(gone)
 
 
 def system_row(system, case=""):

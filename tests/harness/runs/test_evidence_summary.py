@@ -88,8 +88,10 @@ def test_faults_during_which_nothing_succeeded_are_named_with_a_long_outage() ->
     silent = snapshot("no operation succeeded during 1 of 1 fault, until healing began: kill #1 (2.0 to 5.0 s)")
     assert caveats([*operations(1.5, *range(6, 30)), *faults]) == [silent]
     assert caveats([*operations(1, 16.2, *range(18, 30)), *faults]) == [
-        silent,
-        snapshot("no operation succeeded for 15.2 s (1.0 to 16.2 s)"),
+        snapshot("no operation succeeded during 1 of 1 fault (kill #1), and once for 15.2 s (1.0 to 16.2 s)")
+    ]
+    assert caveats(operations(1, 16.2, *range(18, 30))) == [
+        snapshot("no operation succeeded for 15.2 s (1.0 to 16.2 s)")
     ]
     assert caveats(operations(*steady)[:2] + faults) == [], "no client sent a request"
 

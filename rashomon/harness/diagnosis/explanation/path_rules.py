@@ -11,6 +11,7 @@ import math
 import sys
 
 from rashomon.harness.checkers.guarantees import READS_CURRENT, guarantee_of
+from rashomon.harness.diagnosis.explanation.missing_update import name_replicas
 from rashomon.harness.diagnosis.explanation.path_cause import (
     ELECTION,
     NOT_RECEIVED,
@@ -22,7 +23,7 @@ from rashomon.harness.diagnosis.explanation.path_cause import (
 from rashomon.harness.diagnosis.explanation.repeated_writes import forwarded_twice
 from rashomon.harness.diagnosis.explanation.stored_value import StoredValue
 from rashomon.harness.diagnosis.explanation.traffic import Stop, seconds
-from rashomon.harness.diagnosis.explanation.write_path import JUST_RESUMED_NS, WritePath, name_replicas
+from rashomon.harness.diagnosis.explanation.write_path import JUST_RESUMED_NS, WritePath
 from rashomon.harness.diagnosis.fault_kinds import faults_behind, stops_all
 from rashomon.harness.diagnosis.fault_timeline import cutting_off, has_no_majority
 from rashomon.harness.fault_catalog import recorded_fault_traits

@@ -11,7 +11,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from rashomon.harness.diagnosis.explanation.write_path import WritePath, name_replicas
+from rashomon.harness.diagnosis.explanation.missing_update import name_replicas
+from rashomon.harness.diagnosis.explanation.write_path import WritePath
 from rashomon.harness.history.crash_files import CrashFiles, FileValues
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.tracers import tracers_in

@@ -14,12 +14,13 @@ from dataclasses import replace
 
 from rashomon.harness.checkers.result import MessageExplanation
 from rashomon.harness.diagnosis.causes import find_cause
+from rashomon.harness.diagnosis.explanation.missing_update import name_replicas
 from rashomon.harness.diagnosis.explanation.path_cause import RESTART, FoundCause
 from rashomon.harness.diagnosis.explanation.path_rules import confirm_restart
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.stored_value import describe_stored_value
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, seconds
-from rashomon.harness.diagnosis.explanation.write_path import WritePath, name_replicas
+from rashomon.harness.diagnosis.explanation.write_path import WritePath
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 from rashomon.harness.text import join_names

@@ -3,22 +3,21 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import zip_longest
 
 from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
-from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate
+from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate, name_replicas
 from rashomon.harness.diagnosis.explanation.packets.carriers import SightedValue
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import Stop, seconds
 from rashomon.harness.diagnosis.explanation.written_values import LATE_REPLY_NS, MissedWrite
-from rashomon.harness.diagnosis.fault_timeline import replica_order
 from rashomon.harness.diagnosis.timeline import Takeover
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.text import join_names, list_names
+from rashomon.harness.text import join_names
 
 JUST_RESUMED_NS = 100_000_000
 
@@ -220,7 +219,3 @@ class WritePath:
             last_ns = max(stop.time_ns for stop in stops)
             clauses.append(f"{name_replicas(stop.node for stop in stops)} {predicate} {seconds(last_ns)}")
         return f"{join_names(clauses)}." if clauses else ""
-
-
-def name_replicas(nodes: Iterable[str]) -> str:
-    return list_names(ordered) if (ordered := sorted(nodes, key=replica_order)) else ""

@@ -14,8 +14,8 @@ from rashomon.harness.report.headline import headline, read_shown_findings, why_
 from rashomon.harness.report.narration.narrator import Fields, Line
 from rashomon.harness.report.narration.overview import narrate_overview
 from rashomon.harness.report.run_directory import DAMAGED_DATA, RunDirectory, read_run_directory
-from rashomon.harness.report.summary import for_display, reason_lines
-from rashomon.harness.report.text import format_date, format_time, name_with_options, plain_text
+from rashomon.harness.report.summary import for_display, reason_lines, system_name
+from rashomon.harness.report.text import format_date, format_time, plain_text
 from rashomon.harness.report.trace_file import find_protocol, stream_steps
 from rashomon.harness.run_result import RunResult
 
@@ -72,7 +72,7 @@ def read_compared_run(directory: Path) -> ComparedRun:
     return ComparedRun(
         directory=directory,
         case=result.case,
-        name=_system_name(result.case, run.results),
+        name=_without_numeric_options(system_name(result)),
         verdict=result.verdict,
         headline=title,
         reason=(result.kept and plain_text(result.kept.sentence, 2000))
@@ -114,11 +114,7 @@ def _narrate(run: RunDirectory, steps: Sequence[Fields], warnings: list[str]) ->
     return [line._replace(text=plain_text(line.text)) for line in lines]
 
 
-def _system_name(case: str, result: RunResult) -> str:
-    """Extract the system from the name of a case, and drop its numeric options: `primary-backup(replication=async)`."""
-    system, separator, _ = case.partition(f", {name_with_options(result.workload.name)}")
-    if not separator and result.system.name:  # a search names its cases differently
-        return name_with_options(result.system.name, bugs=result.system.bugs)
+def _without_numeric_options(system: str) -> str:
     return re.sub(r", \w+=[\d.]+(?=[,)])|(?<=\()\w+=[\d.]+(, |(?=\)))", "", system).removesuffix("()")
 
 

@@ -199,9 +199,6 @@ class Narrator:
         detail = phrase.detail.format(why=reason) if self._detailed else ""
         return Line(time_ns, "fault", f"{replica} {phrase.predicate}{detail}", replica)
 
-    def new_leader(self, time_ns: int, replica: str, role: str | None) -> Line:
-        return Line(time_ns, "role", f"{replica} becomes {role or 'leader'}", replica)
-
     def new_role(self, time_ns: int, replica: str, role: str, is_exact: bool) -> Line:
         """Describe a change of role. Unless `is_exact`, a periodic sample noticed the change some time after it happened."""
         return Line(time_ns, "role", f"{replica} {'becomes' if is_exact else 'has become'} {role}", replica)

@@ -104,5 +104,5 @@ def _select_new_leaders(statuses: Iterable[Fields], narrator: Narrator) -> Itera
     for sample in statuses:
         replica, is_leader = sample["replica"], sample.get("leader") == sample["replica"]
         if is_leader and not leads.get(replica, True):
-            yield narrator.new_leader(sample["time"], replica, sample.get("role"))
+            yield narrator.new_role(sample["time"], replica, sample.get("role") or "leader", is_exact=True)
         leads[replica] = is_leader
