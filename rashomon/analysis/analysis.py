@@ -15,10 +15,11 @@ from rashomon.analysis.availability import ServiceTimes, measure_availability
 from rashomon.analysis.findings import AnalyzedFinding, analyze_findings
 from rashomon.analysis.isolation import LevelRow, table_of_levels
 from rashomon.analysis.matrix import Matrix
-from rashomon.analysis.saved_runs import find_run, split_case
+from rashomon.analysis.saved_runs import find_run
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.stored_setup import read_setup
 from rashomon.analysis.tested_system import TestedSystem, campaign_text, describe_systems
+from rashomon.harness.campaign.case_names import split_case
 from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS
 from rashomon.harness.explore.real.consistency import table_of_search

@@ -15,9 +15,10 @@ from markupsafe import Markup, escape
 
 from rashomon.analysis.analysis import Analysis, finding_labels
 from rashomon.analysis.availability import READS, WRITES, ServiceGap, position_of
-from rashomon.analysis.saved_runs import find_run, split_case
+from rashomon.analysis.saved_runs import find_run
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.sentences import circumstances, opening_paragraphs, title_of
+from rashomon.harness.campaign.case_names import split_case
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.history.values import visible
 from rashomon.harness.report.render import environment, policy, style

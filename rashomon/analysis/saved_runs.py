@@ -1,25 +1,11 @@
-"""Finds the run directories of a saved search, and reads the names of its cases."""
+"""Finds the run directories of a saved search."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import NamedTuple
 
-from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.report.run_directory import is_run_directory
-
-
-class CaseParts(NamedTuple):
-    system: str
-    workload: str
-    faults: str
-
-
-def split_case(case: str) -> CaseParts:
-    """Split a name such as `etcd(a=1, b=2), register, all lose power, seed 7`."""
-    system, *rest = re.split(r", (?![^()]*\))", without_seed(case))
-    return CaseParts(system, "".join(rest[:1]), ", ".join(rest[1:]))
 
 
 def find_run(search_directory: Path, folder: str) -> Path | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from rashomon.harness.database_url import is_database_url, short_url
 from rashomon.harness.errors import BadInput
@@ -70,3 +70,15 @@ def _name_clients(cases: Sequence[RunSpec]) -> list[RunSpec]:
             case = case.model_copy(update={"case": f"{name}, {clients}, seed {case.seed}"})
         named.append(case)
     return named
+
+
+class CaseParts(NamedTuple):
+    system: str
+    workload: str
+    faults: str
+
+
+def split_case(case: str) -> CaseParts:
+    """Split a name such as `etcd(a=1, b=2), register, all lose power, seed 7`."""
+    system, *rest = re.split(r", (?![^()]*\))", without_seed(case))
+    return CaseParts(system, "".join(rest[:1]), ", ".join(rest[1:]))

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.harness.campaign.case_names import split_case
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.checkers.text.finding_text import first_line
@@ -104,8 +105,9 @@ def reason_lines(result: RunResult, headline: str) -> list[str]:
 
 def system_name(result: RunResult) -> str:
     """Return a run's system with the options that its case states. `result` is prepared by `for_display`."""
-    system, has_workload, _ = result.case.partition(f", {plain_text(result.workload.name)}, ")
-    return system if has_workload else name_with_options(result.system.name, bugs=result.system.bugs)
+    parts = split_case(result.case)
+    is_usual_name = parts.workload.partition("(")[0] == name_with_options(result.workload.name)
+    return parts.system if is_usual_name else name_with_options(result.system.name, bugs=result.system.bugs)
 
 
 def seed_text(result: RunResult) -> str:
