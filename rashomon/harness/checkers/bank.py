@@ -23,7 +23,7 @@ from rashomon.harness.checkers.models.bank import check_transfers, summarize_tot
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.describe import who
 from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, calls_of, in_call_order, pair_events
 from rashomon.harness.history.values import as_list, show
 
 _MAX_FINDINGS = 10
@@ -52,7 +52,7 @@ class Bank(Isolation):
             all_operations = pair_events(history).operations
         except BadHistory as error:
             return CheckResult(self.name, "unknown", f"the history is malformed: {error}")
-        operations = [operation for operation in all_operations if operation.f == TRANSACTION]
+        operations = calls_of(all_operations, TRANSACTION)
         if not operations and any(operation.f == "transfer" for operation in all_operations):
             return check_transfers(history, options.limits)
         audits = [operation for operation in operations if operation.type == "ok" and _reads_accounts(operation)]
@@ -96,7 +96,7 @@ def _explain(audit: HistoryOperation, operations: Iterable[HistoryOperation]) ->
         (seen, amount), (missed, other) = _seen_first(parts, accounts)
         half = f"that {who(transfer)}'s transfer added {show(amount)} to {seen}, but not {show(other)} to {missed}"
         sentence = f"A transaction saw only one half of a transfer.\n{wrong_total}\nIt saw {half}."
-        shown = [operation.as_json() for operation in sorted([transfer, audit], key=lambda operation: operation.began)]
+        shown = [operation.as_json() for operation in in_call_order([transfer, audit])]
         return Finding("bank", "wrong total", sentence, None, shown, audit.return_ns)
     sentence = f"A transaction saw a wrong total of the accounts.\n{wrong_total}"
     return Finding("bank", "wrong total", sentence, None, [audit.as_json()], audit.return_ns, minimal=False)

@@ -65,14 +65,16 @@ from rashomon.harness.checkers.text.describe import called, returned, via, who
 from rashomon.harness.checkers.written_values import (
     NO_VALUE,
     ambiguous_keys,
+    canonical_seen,
+    canonical_written,
     problem_of_origin,
     rejected_writes,
     written_value,
 )
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
-from rashomon.harness.history.values import canonical, show, single_line
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, in_call_order, indexed, pair_events
+from rashomon.harness.history.values import show, single_line
 
 _MINIMIZED = ("overwritten in its past", "replicas disagree", "causal cycle")
 
@@ -144,18 +146,14 @@ class CausalGraph:
 
     def _add_nodes(self, record: PairedOperations, final_from: float) -> None:
         values_read = {
-            (read.key, canonical(_read_value(read)))
-            for read in record.operations
-            if read.type == "ok" and _read_value(read) is not NO_VALUE and _read_value(read) is not None
+            (read.key, value) for read in record.operations if (value := canonical_seen(read)) not in (NO_VALUE, None)
         }
         latest_by_process: dict[int | str, CausalOperation] = {}
         for operation in record.operations:
-            written = written_value(operation)
             if operation.key in self.skipped:
                 continue
-            if operation.type == "info" and (
-                written is NO_VALUE or (operation.key, canonical(written)) not in values_read
-            ):
+            written = canonical_written(operation)
+            if operation.type == "info" and (operation.key, written) not in values_read:
                 continue
             previous = latest_by_process.get(operation.process) if operation.began < final_from else None
             if previous is None:
@@ -169,11 +167,9 @@ class CausalGraph:
                 # An indeterminate write may take effect after its process's next operation, so start a new session.
                 latest_by_process.pop(operation.process, None)
             self.nodes.append(node)
+            node.read, node.written = canonical_seen(operation), written
             if written is not NO_VALUE:
-                node.written = canonical(written)
-                self._writes_by_value[operation.key, node.written] = node
-            if operation.type == "ok" and (read := _read_value(operation)) is not NO_VALUE:
-                node.read = canonical(read)
+                self._writes_by_value[operation.key, written] = node
 
     def _find_sources(self, record: PairedOperations) -> None:
         failed = rejected_writes([*record.failed, *record.operations])
@@ -336,9 +332,7 @@ class Causal(Checker):
     ) -> None:
         if len(self._findings) >= MAX_FINDINGS:
             return
-        operations = sorted(
-            {operation.index: operation for operation in proof}.values(), key=lambda operation: operation.began
-        )
+        operations = in_call_order(indexed(proof).values())
         if self._minimize and anomaly in _MINIMIZED:
             smaller = self._minimal_finding(anomaly, operations)
             if smaller is not None:
@@ -487,18 +481,6 @@ class Convergent(Causal):
         conclusion = "No single order of the writes lets every read return the latest value."
         sentence = "\n".join(["Clients observed concurrent writes in contradictory orders.", *parts, conclusion])
         self._add("replicas disagree", sentence, cycle[0].key, [node.operation for node in proof])
-
-
-# ---- operations
-
-
-def _read_value(operation: HistoryOperation) -> Any:
-    """Return the value that an `ok` operation saw, or `NO_VALUE`."""
-    if operation.f in READS:
-        return operation.result
-    if operation.f == "cas" and operation.result is True:
-        return operation.value[0]
-    return NO_VALUE
 
 
 # ---- paths

@@ -8,12 +8,13 @@ read or written.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from rashomon.harness.checkers.text.describe import via, who
-from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, written_value
+from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, read_or_written, written_value
 from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, calls_of, grouped, successes_of
 from rashomon.harness.history.values import canonical, show, single_line
 
 
@@ -47,12 +48,10 @@ class MissingCausalWrite(NamedTuple):
 
 def find_missing_writes(operations: Sequence[HistoryOperation], final_from: float) -> Iterator[MissingCausalWrite]:
     """Yield at most one missing write per key. `final_from` is the position in the history where the final reads begin."""
-    acknowledged = [operation for operation in operations if operation.type == "ok"]
+    acknowledged = successes_of(operations)
     skipped = ambiguous_keys(operations)
-    final_reads: dict[str, list[HistoryOperation]] = {}
-    for operation in acknowledged:
-        if operation.began > final_from and operation.f in READS and operation.key not in skipped:
-            final_reads.setdefault(operation.key, []).append(operation)
+    finals = (read for read in calls_of(acknowledged, *READS) if read.began > final_from and read.key not in skipped)
+    final_reads = grouped(finals, attrgetter("key"))
     final_values = {key: {canonical(read.result) for read in reads} - {None} for key, reads in final_reads.items()}
     known: dict[tuple[int | str, str], dict[Hashable, HistoryOperation]] = {}
     """For each process and key, the values that the process has read or written so far and that a final read returned."""
@@ -64,6 +63,5 @@ def find_missing_writes(operations: Sequence[HistoryOperation], final_from: floa
         if written is not NO_VALUE and written is not None and len(seen) == len(final_values[operation.key]):
             last_reads = {read.replica: read for read in final_reads.pop(operation.key)}
             yield MissingCausalWrite(operation, list(last_reads.values()), list(seen.values()))
-        value = operation.result if operation.f in READS else written
-        if value is not NO_VALUE and canonical(value) in final_values[operation.key]:
-            seen.setdefault(canonical(value), operation)
+        if (value := read_or_written(operation)) in final_values[operation.key]:
+            seen.setdefault(value, operation)

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.rule_checker import check_by_rules
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, begin_of
 
 Locate = Callable[[HistoryOperation], str]
 """A function that formats the location of an operation for error messages, such as `history.edn:7`."""
@@ -81,7 +81,7 @@ def detect_model(
     all_functions = {f for kind in models.values() for f in kind.functions}
     foreign = [operation for operation in record.with_failed() if operation.f not in all_functions]
     if foreign:
-        first = min(foreign, key=lambda operation: operation.began)
+        first = min(foreign, key=begin_of)
         if first.f == "drain":
             raise BadInput(f"{locate(first)}: {DRAIN_LIMIT}")
         raise BadInput(f"{locate(first)}: no built-in model supports the operation {first.f} {hint}")

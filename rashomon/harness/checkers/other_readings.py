@@ -41,7 +41,7 @@ from rashomon.harness.history.formats.results import (
     with_null_results,
 )
 from rashomon.harness.history.functions import READS, RETURNS_VALUE, TAKES_ELEMENT, UPDATES
-from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations, end_of
+from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations, calls_of, end_of
 from rashomon.harness.history.values import canonical, show
 from rashomon.harness.text import counted
 
@@ -124,7 +124,7 @@ def doubt_failures(result: CheckResult, record: PairedOperations, check: _Check,
 def _may_have_found_nothing(record: PairedOperations) -> list[HistoryOperation]:
     failures = [failure for failure in record.failed if failure.ended is not None]
     failures += [other for other in record.operations if other.type == "info" and _error_of(other)]
-    failures = [failure for failure in failures if failure.f in RETURNS_VALUE]
+    failures = calls_of(failures, *RETURNS_VALUE)
     # A client that has returned null for a missing key needs no error to say the same.
     returns_null = bool(failures) and any(
         read.f in READS and read.type == "ok" and read.result is None for read in record.operations

@@ -38,10 +38,10 @@ from rashomon.harness.checkers.models.user_model import guard_model
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.final_reads import final_reads_position
 from rashomon.harness.checkers.text.describe import did, who
-from rashomon.harness.checkers.written_values import NO_VALUE, written_value
+from rashomon.harness.checkers.written_values import canonical_written
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, pair_events
+from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, pair_events, successes_of
 from rashomon.harness.history.values import canonical, single_line
 
 MAX_OPERATIONS = 300
@@ -114,7 +114,7 @@ class Sequential(OperationsChecker):
         self, record: PairedOperations, model: Model, limits: Limits, final_from: float = NEVER
     ) -> CheckResult:
         operations = record.operations
-        completed = [operation for operation in operations if operation.type == "ok"]
+        completed = successes_of(operations)
         statistics = {"operations": len(operations), "ok": len(completed)}
         if len(operations) > MAX_OPERATIONS:
             sentence = f"{len(operations):,} operations are too many: shorten the history to at most {MAX_OPERATIONS}"
@@ -153,8 +153,7 @@ class Sequential(OperationsChecker):
         shown = [
             operation
             for operation in search.operations
-            if operation in needed
-            or ((value := written_value(operation)) is not NO_VALUE and (operation.key, canonical(value)) in read)
+            if operation in needed or (operation.key, canonical_written(operation)) in read
         ]
         lines = [
             "No order of the operations gives these results and preserves each process's order.",

@@ -49,13 +49,15 @@ from rashomon.harness.checkers.text.describe import called, returned, seconds, w
 from rashomon.harness.checkers.written_values import (
     NO_VALUE,
     ambiguous_keys,
+    canonical_seen,
+    canonical_written,
     problem_of_origin,
     rejected_writes,
     written_value,
 )
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import DELETE, READS
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes, successes_of
 from rashomon.harness.history.values import canonical, show
 
 
@@ -194,9 +196,7 @@ class Staleness(SinglePassChecker):
             self.count("skipped")
             return
         seen_by_process: dict[Any, list[_Seen]] = {}
-        for operation in history.operations:
-            if operation.type != "ok":
-                continue
+        for operation in successes_of(history.operations):
             known = seen_by_process.setdefault(operation.process, [])
             if operation.f in READS:
                 self.count("reads")
@@ -205,7 +205,7 @@ class Staleness(SinglePassChecker):
             elif operation.f == DELETE and operation.result is not False:
                 known.append(_Seen(operation, True))
             elif operation.result is not False:
-                known.append(_Seen(canonical(written_value(operation)), True))
+                known.append(_Seen(canonical_written(operation), True))
 
     def _has_origin(self, history: KeyHistory, values: _Values, read: HistoryOperation) -> bool:
         """Return whether a write explains the value that was read. If not, add a finding."""
@@ -266,22 +266,17 @@ def _find_values(history: KeyHistory) -> _Values | None:
     if ambiguous_keys(operation for operation in history.operations if operation.f != DELETE):
         return None
     by_value: dict[Hashable, _WrittenValue] = {
-        canonical(value): _WrittenValue(operation, _return_of(operation))
+        value: _WrittenValue(operation, _return_of(operation))
         for operation in history.operations
-        if (value := written_value(operation)) is not NO_VALUE
+        if (value := canonical_written(operation)) is not NO_VALUE
     }
     for delete in history.possible(DELETE):  # one that returned false may have changed nothing
         by_value[delete] = _WrittenValue(delete, _NEVER if delete.result is False else _return_of(delete))
     for operation in history.operations:
-        if operation.type != "ok":
-            continue
-        if operation.f in READS and (written := by_value.get(canonical(operation.result))) is not None:
-            written.written_by = min(written.written_by, _return_of(operation))
-        elif operation.f == "cas" and operation.result is True:
-            replaced = by_value.get(canonical(operation.value[0]))
-            if replaced is not None:
-                replaced.written_by = min(replaced.written_by, _return_of(operation))
-                replaced.replaced_by = min(replaced.replaced_by, _return_of(operation))
+        if seen := by_value.get(canonical_seen(operation)):
+            seen.written_by = min(seen.written_by, _return_of(operation))
+            if operation.f == "cas":
+                seen.replaced_by = min(seen.replaced_by, _return_of(operation))
     return _Values(by_value)
 
 

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.model_choice import Locate
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.formats.jepsen import RETURNING
 from rashomon.harness.history.functions import TAKES_VALUE
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, with_unknown_outcome
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, begin_of, with_unknown_outcome
 
 _POLLS = ("poll", "poll_all")
 _RETURNS_POSITION = ("append", "send")
@@ -48,7 +48,7 @@ def check_what_was_recorded(
     rest = check(replace(record, operations=operations))
     if rest.verdict == "violation":
         return rest
-    first = min(without_value or without_result, key=lambda operation: operation.began)
+    first = min(without_value or without_result, key=begin_of)
     missing, advice = (
         ("value", "record it in the invocation, or in the field `value` of a row")
         if without_value

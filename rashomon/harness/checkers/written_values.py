@@ -1,4 +1,4 @@
-"""Finds the write that produced a value, for registers with unique values. Used by the `causal` and `staleness` checkers."""
+"""Finds the write that produced a value, for registers with unique values."""
 
 from __future__ import annotations
 
@@ -21,6 +21,24 @@ def written_value(operation: HistoryOperation) -> Any:
     if operation.type == "ok" and operation.result is False:
         return NO_VALUE
     return _attempted_value(operation)
+
+
+def canonical_written(operation: HistoryOperation) -> Hashable:
+    """Return `written_value` in its canonical form, or `NO_VALUE`."""
+    value = written_value(operation)
+    return NO_VALUE if value is NO_VALUE else canonical(value)
+
+
+def canonical_seen(operation: HistoryOperation) -> Hashable:
+    """Return the canonical value that a successful read or compare-and-set found in the register, or `NO_VALUE`."""
+    if operation.type == "ok" and operation.f in READS:
+        return canonical(operation.result)
+    return canonical(operation.value[0]) if operation.f == "cas" and operation.result is True else NO_VALUE
+
+
+def read_or_written(operation: HistoryOperation) -> Hashable:
+    """Return the canonical value that an operation has read or written, or `NO_VALUE`."""
+    return canonical(operation.result) if operation.f in READS else canonical_written(operation)
 
 
 def rejected_writes(operations: Iterable[HistoryOperation]) -> dict[tuple[str, Hashable], HistoryOperation]:

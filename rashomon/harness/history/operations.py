@@ -17,19 +17,20 @@ from __future__ import annotations
 import json
 import math
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar
 
 from msgspec import Struct, structs
 
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.functions import TAKES_VALUE
 from rashomon.harness.history.message_counts import MESSAGES
-from rashomon.harness.history.values import is_boolean_or_null
+from rashomon.harness.history.values import canonical, is_boolean_or_null
 
 Outcome = Literal["ok", "info", "fail"]
+_Group = TypeVar("_Group")
 
 TRANSACTION = "transaction"
 """The function name of a multi-key transaction, whose value is a list of steps: `[["r", "x", null], ["append", "y", 5]]`."""
@@ -367,10 +368,15 @@ def set_positions_by_time(intervals: Sequence[HistoryOperation]) -> list[History
         else:
             operation.began = operation.index = position
             operation.ended = None
-    return sorted(intervals, key=lambda operation: operation.began)
+    return in_call_order(intervals)
 
 
 NEVER = math.inf
+
+
+def begin_of(operation: HistoryOperation) -> int:
+    """Return the position of an operation's invocation."""
+    return operation.began
 
 
 def end_of(operation: HistoryOperation | None) -> float:
@@ -381,6 +387,49 @@ def end_of(operation: HistoryOperation | None) -> float:
 def precedes(first: HistoryOperation, second: HistoryOperation) -> bool:
     """Whether the first operation had returned when the second one was called."""
     return first.ended is not None and first.ended < second.began
+
+
+def in_call_order(operations: Iterable[HistoryOperation]) -> list[HistoryOperation]:
+    """Return the operations in the order of their invocations."""
+    return sorted(operations, key=begin_of)
+
+
+def calls_of(operations: Iterable[HistoryOperation], *functions: str) -> list[HistoryOperation]:
+    """Return the operations that call one of the functions, whatever their outcome."""
+    return [operation for operation in operations if operation.f in functions]
+
+
+def successes_of(operations: Iterable[HistoryOperation], *functions: str) -> list[HistoryOperation]:
+    """Return the `ok` operations, including those that returned false. If functions are given, only their calls count."""
+    return [
+        operation for operation in operations if operation.type == "ok" and (not functions or operation.f in functions)
+    ]
+
+
+def unrejected(operations: Iterable[HistoryOperation], *functions: str) -> list[HistoryOperation]:
+    """Return the calls of the functions, except those that returned false."""
+    return [operation for operation in operations if operation.f in functions and operation.result is not False]
+
+
+def with_value(operations: Iterable[HistoryOperation], value: object) -> list[HistoryOperation]:
+    """Return the operations whose value is equal as JSON to the given one."""
+    wanted = canonical(value)
+    return [operation for operation in operations if canonical(operation.value) == wanted]
+
+
+def grouped(
+    operations: Iterable[HistoryOperation], key: Callable[[HistoryOperation], _Group]
+) -> defaultdict[_Group, list[HistoryOperation]]:
+    """Group operations by a function, and keep their order."""
+    groups = defaultdict(list)
+    for operation in operations:
+        groups[key(operation)].append(operation)
+    return groups
+
+
+def indexed(operations: Iterable[HistoryOperation]) -> dict[int, HistoryOperation]:
+    """Return the operations by their `index`, which a translated or weakened copy shares with its original."""
+    return {operation.index: operation for operation in operations}
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from rashomon.harness.history.gc_pause import garbage_collection_paused
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, in_call_order
 
 
 @dataclass
@@ -65,7 +65,7 @@ class Contradiction(Exception):
         self.is_minimal = is_minimal
 
     def decision(self) -> Decision:
-        proof = sorted(self.operations, key=lambda operation: operation.began)
+        proof = in_call_order(self.operations)
         return Decision(False, str(self), proof, self.is_minimal)
 
 

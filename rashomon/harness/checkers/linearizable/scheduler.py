@@ -29,7 +29,7 @@ from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
-from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, indexed
 
 _FIRST_SEARCHES_SECONDS = 0.5
 _FIRST_SEARCH_OF_KEY_SECONDS = 0.1
@@ -279,7 +279,7 @@ def _decide_in_process(
 
 def _with_own_operations(result: PartitionResult, operations: Sequence[HistoryOperation]) -> PartitionResult:
     """Replace the copied operations in a worker's result with the corresponding objects of this process."""
-    own = {operation.index: operation for operation in operations}
+    own = indexed(operations)
     failing = result.failing_operation
     return replace(
         result,

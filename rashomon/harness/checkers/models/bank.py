@@ -14,7 +14,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import check_run_by_rules
 from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, end_of, grouped, successes_of
 from rashomon.harness.history.values import describe_unexpected_value, show
 from rashomon.harness.text import counted
 
@@ -63,7 +63,7 @@ class BankAccounts(RuleModel):
         findings: list[Finding] = []
         looks = wrong = negative = 0
         for operations in operations_by_key(record).values():
-            reads = [operation for operation in operations if operation.f == "read" and operation.type == "ok"]
+            reads = successes_of(operations, "read")
             totals = {read: _total(read) for read in budget.checking(reads)}
             expected, witness = self._expected_total(totals, operations)
             wrong_reads = [read for read, total in totals.items() if total is None or total != expected]
@@ -107,9 +107,7 @@ def _original_total(totals: Mapping[HistoryOperation, Decimal], first_transfer: 
     transfer does not establish an earlier total, since it may have seen half of the transfer.
     """
     accounts = max(len(_balances(read)) for read in totals)
-    reads_by_total: dict[Decimal, list[HistoryOperation]] = {}
-    for read, total in totals.items():
-        reads_by_total.setdefault(total, []).append(read)
+    reads_by_total = grouped(totals, totals.__getitem__)
     common = max(reads_by_total, key=lambda total: len(reads_by_total[total]))
     changed_by = end_of(reads_by_total[common][0])
     for total, reads in reads_by_total.items():

@@ -7,7 +7,7 @@ from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import RuleChecker
 from rashomon.harness.checkers.text.describe import called, via, who
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, successes_of
 from rashomon.harness.history.values import canonical, show
 
 _MAX_SHOWN_LENGTH = 200
@@ -24,7 +24,7 @@ class Echo(RuleModel):
         return True
 
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
-        echoes = [operation for operation in record.operations if operation.type == "ok"]
+        echoes = successes_of(record.operations)
         wrong = [echo for echo in budget.checking(echoes) if canonical(echo.result) != canonical(echo.value)]
         statistics = {"wrong_echoes": len(wrong)}
         if not wrong:

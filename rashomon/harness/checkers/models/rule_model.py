@@ -19,14 +19,14 @@ every node has every element in the end. The model of such a service checks the 
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from operator import attrgetter
 from typing import TYPE_CHECKING, ClassVar
 
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.result import Finding, Omission
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, grouped, in_call_order
 
 if TYPE_CHECKING:
     from rashomon.harness.checkers.limits import Budget
@@ -77,7 +77,7 @@ class RuleModel(Model):
         omission: Omission | None = None,
     ) -> Finding:
         """Return a finding of this model. `lines` are its headline and its details; empty lines are left out."""
-        operations = sorted(set(proof), key=lambda operation: operation.began)
+        operations = in_call_order(set(proof))
         return Finding(
             self.name,
             anomaly,
@@ -98,7 +98,4 @@ def describe_missing_specification(model: RuleModel) -> str:
 
 def operations_by_key(record: PairedOperations) -> dict[str, list[HistoryOperation]]:
     """Return the operations of each key, including the failed ones, in the order of their invocations."""
-    by_key = defaultdict(list)
-    for operation in sorted(record.with_failed(), key=lambda operation: operation.began):
-        by_key[operation.key].append(operation)
-    return by_key
+    return grouped(in_call_order(record.with_failed()), attrgetter("key"))

@@ -12,7 +12,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import RuleChecker
 from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, successes_of
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 
 
@@ -33,7 +33,7 @@ class UniqueIds(RuleModel):
         return super().problem(operation)
 
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
-        generated = [operation for operation in record.operations if operation.type == "ok"]
+        generated = successes_of(record.operations)
         operations_by_id: dict[tuple[str, Hashable], list[HistoryOperation]] = defaultdict(list)
         for operation in budget.checking(generated):
             operations_by_id[operation.key, canonical(operation.result)].append(operation)

@@ -7,15 +7,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable
-from typing import Any
 
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS, FinishedKey, LossCount
+from rashomon.harness.checkers.written_values import NO_VALUE, canonical_seen, canonical_written
 from rashomon.harness.history.functions import DELETE, RETURNS_VALUE
-from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, calls_of, end_of, grouped, successes_of
 from rashomon.harness.history.values import canonical
-
-_NOTHING = object()
 
 
 def in_logs(history: FinishedKey, model: Model) -> LossCount:
@@ -29,7 +27,7 @@ def in_queues(history: FinishedKey, model: Model) -> LossCount:
 
     Each indeterminate dequeue or pop may have removed one such value, and so reduces the count by one.
     """
-    takes = [operation for operation in history.operations if operation.f in RETURNS_VALUE]
+    takes = calls_of(history.operations, *RETURNS_VALUE)
     taken = [take for take in takes if take.type == "ok" and take.result is not None]
     last_taken = max(map(end_of, taken), default=-1.0)
     if sum(take.result is None and take.began > last_taken for take in history.reads) < MIN_FINAL_READS:
@@ -48,7 +46,7 @@ def in_counters(history: FinishedKey, model: Model) -> LossCount:
     sign = -1 if any(change.value < 0 for change in history.changes) else 1
     if any(change.value * sign < 0 for change in history.changes):
         return 0, []
-    added = [change for change in history.changes if change.type == "ok" and change.value]
+    added = [change for change in successes_of(history.changes) if change.value]
     shortfall = sum(change.value * sign for change in added) - max(read.result * sign for read in history.reads)
     count = 0
     for amount in sorted((change.value * sign for change in added), reverse=True):
@@ -79,7 +77,7 @@ def in_sets(history: FinishedKey, model: Model) -> LossCount:
             undone_by, is_missing = "add", element in found_by_all
         return is_missing and last_end.get((undone_by, element), -1.0) < change.began
 
-    lost = [change for change in history.changes if change.type == "ok" and is_lost(change)]
+    lost = [change for change in successes_of(history.changes) if is_lost(change)]
     return len(lost), lost
 
 
@@ -90,17 +88,17 @@ def in_registers(history: FinishedKey, model: Model) -> LossCount:
     """
     if any(change.f == "append" for change in history.changes):
         return 0, []
-    writers: dict[Hashable, list[HistoryOperation]] = {}
-    for change in history.changes:
-        writers.setdefault(_written(change, model), []).append(change)
+    writers = grouped(
+        history.changes, lambda change: model.initial() if change.f == DELETE else canonical_written(change)
+    )
     seen_by: dict[Hashable, float] = {}
     for operation in history.operations:
-        if operation.type == "ok" and (value := _seen(operation)) is not _NOTHING:
+        if (value := canonical_seen(operation)) is not NO_VALUE:
             seen_by[value] = min(seen_by.get(value, NEVER), end_of(operation))
     cutoff = -1.0
     """The event position by which the values returned by the final reads had certainly been written."""
     for value in {canonical(read.result) for read in history.reads}:
-        written = writers.get(value, [])
+        written = writers[value]
         is_initial = value == model.initial()
         if not written and not is_initial:
             return 0, []
@@ -108,29 +106,13 @@ def in_registers(history: FinishedKey, model: Model) -> LossCount:
         if len(written) == 1 and not is_initial:
             written_by = min(written_by, seen_by[value])
         cutoff = max(cutoff, written_by)
-    lost = [change for change in history.changes if change.type == "ok" and change.began > cutoff]
+    lost = [change for change in successes_of(history.changes) if change.began > cutoff]
     return len(lost), lost
-
-
-def _written(change: HistoryOperation, model: Model) -> Hashable:
-    if change.f == DELETE:
-        return model.initial()
-    return canonical(change.value[1] if change.f == "cas" else change.value)
-
-
-def _seen(operation: HistoryOperation) -> Any:
-    """Return the value that a read or a successful cas saw in the register, or `_NOTHING` for other operations."""
-    if operation.f in RETURNS_VALUE:
-        return canonical(operation.result)
-    return canonical(operation.value[0]) if operation.f == "cas" and operation.result is True else _NOTHING
 
 
 def _count_missing(changes: Iterable[HistoryOperation], times_found: Callable[[Hashable], int]) -> LossCount:
     """Count lost insertions by comparing each value's acknowledged insertions with the number of times it was found."""
-    by_value: dict[Hashable, list[HistoryOperation]] = {}
-    for change in changes:
-        if change.type == "ok":
-            by_value.setdefault(canonical(change.value), []).append(change)
+    by_value = grouped(successes_of(changes), lambda change: canonical(change.value))
     count, candidates = 0, []
     for value, puts in by_value.items():
         if (missing := len(puts) - times_found(value)) > 0:

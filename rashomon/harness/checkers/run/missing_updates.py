@@ -7,6 +7,7 @@ Unlike the rules for lost writes, these rules hold at every consistency level, a
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from operator import attrgetter
 
 from rashomon.harness.checkers.causal_durability import find_missing_writes as find_missing_causal_writes
 from rashomon.harness.checkers.isolation.durability import find_missing_writes as find_missing_transaction_writes
@@ -16,10 +17,10 @@ from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.checkers.run.lost_operations import FinishedKey, LossRule
 from rashomon.harness.checkers.run.replica_gap import ReplicaGap
 from rashomon.harness.checkers.run.reversals import ForwardingDoubt, find_reversal
-from rashomon.harness.checkers.written_values import NO_VALUE, written_value
+from rashomon.harness.checkers.written_values import canonical_written
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import DELETE, READS
-from rashomon.harness.history.operations import HistoryOperation, pair_events, precedes
+from rashomon.harness.history.operations import HistoryOperation, calls_of, grouped, pair_events, precedes, successes_of
 from rashomon.harness.history.values import canonical
 
 
@@ -48,10 +49,11 @@ def in_transactions(history: Sequence[Event], model: Model) -> Iterator[ReplicaG
 
 def in_registers(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:
     """Compare the replicas with each other, because weak consistency lets either of two writes win, even the earlier."""
-    for key, operations, changes, reads in _by_key(history, model):
-        writers = {canonical(value): write for write in changes if (value := written_value(write)) is not NO_VALUE}
-        if deletes := [change for change in changes if change.f == DELETE]:
-            if resurrections := list(_resurrections(FinishedKey(key, operations, changes, reads))):
+    for finished in _by_key(history, model):
+        key, operations, changes, reads = finished
+        writers = {canonical_written(write): write for write in changes}
+        if deletes := calls_of(changes, DELETE):
+            if resurrections := list(_resurrections(finished)):
                 yield from resurrections
                 continue
             writers[None] = next((delete for delete in reversed(deletes) if delete.type == "ok"), deletes[-1])
@@ -64,7 +66,7 @@ def in_registers(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]
                 if kept is None or (kept.type == "ok" and not precedes(write, kept)):
                     yield ReplicaGap(key, write, read, holder)
                     break
-        if reversal := find_reversal(FinishedKey(key, operations, changes, reads)):
+        if reversal := find_reversal(finished):
             yield ReplicaGap(key, reversal.write, reversal.final_read, None, reversal.earlier, reversal.served)
         begin = min(read.began for read in reads) - 1
         latest = [operation for operation in operations if not operation.is_final or operation in reads]
@@ -78,16 +80,12 @@ def _resurrections(history: FinishedKey) -> Iterator[ReplicaGap]:
     A delete may lose against any value that its replica had not seen, and an indeterminate write may take effect again.
     """
     key, operations, changes, final_reads = history
-    reads = [operation for operation in operations if operation.f in READS and operation.type == "ok"]
-    deletes = [change for change in changes if change.f == DELETE and change.type == "ok"]
+    reads = successes_of(operations, *READS)
+    deletes = successes_of(changes, DELETE)
     holder = next((read for read in final_reads if read.result is None), None)
     for final in (read for read in final_reads if read.result is not None):
         value = canonical(final.result)
-        sources = [
-            change
-            for change in changes
-            if (written := written_value(change)) is not NO_VALUE and canonical(written) == value
-        ]
+        sources = [change for change in changes if canonical_written(change) == value]
         for delete in deletes:
             before = (read for read in reads if read.replica == delete.replica and precedes(read, delete))
             served = next((read for read in before if canonical(read.result) == value), None)
@@ -131,10 +129,7 @@ def _by_key(history: Sequence[Event], model: Model) -> Iterator[FinishedKey]:
     """Yield the operations of each key that has a successful final read, with the latest such read on each replica."""
     if final_reads_begin(history) is None:
         return
-    by_key: dict[str, list[HistoryOperation]] = {}
-    for operation in pair_events(history).operations:
-        by_key.setdefault(operation.key, []).append(operation)
-    for key, operations in by_key.items():
+    for key, operations in grouped(pair_events(history).operations, attrgetter("key")).items():
         changes = [change for change in operations if model.is_change(change) and not model.pure(change)]
         latest = {read.replica: read for read in operations if read.is_final and read.type == "ok"}
         if latest:

@@ -10,7 +10,13 @@ from typing import NamedTuple
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, PairedOperations, pair_events
+from rashomon.harness.history.operations import (
+    TRANSACTION,
+    HistoryOperation,
+    PairedOperations,
+    pair_events,
+    successes_of,
+)
 from rashomon.harness.history.sql_levels import level_of_key
 
 MANY = 20
@@ -63,7 +69,7 @@ def operations_of_run(history: Sequence[Event]) -> Operations:
     first, whole = pair_events(history[:_FIRST_EVENTS]), cache(lambda: operations_of_record(pair_events(history)))
 
     def operations() -> Iterator[HistoryOperation]:
-        completed = [operation for operation in first.operations if operation.type == "ok"]
+        completed = successes_of(first.operations)
         yield from completed
         known = {operation.began for operation in completed}
         yield from (operation for operation in whole()() if operation.began not in known)

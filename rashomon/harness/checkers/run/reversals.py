@@ -14,11 +14,11 @@ from collections.abc import Hashable, Sequence
 from typing import NamedTuple
 
 from rashomon.harness.checkers.run.lost_operations import FinishedKey
-from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, written_value
+from rashomon.harness.checkers.written_values import NO_VALUE, ambiguous_keys, read_or_written, written_value
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import AFTEREFFECT_NS, find_injections
 from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes, successes_of
 from rashomon.harness.history.values import canonical
 
 
@@ -39,15 +39,14 @@ def find_reversal(history: FinishedKey) -> Reversal | None:
     values = {canonical(read.result) for read in final_reads}
     if len(values) != 1 or ambiguous_keys(operations):
         return None
-    source = next((change for change in changes if _value_of(change) in values), None)
+    source = next((change for change in changes if read_or_written(change) in values), None)
     if source is None or source.type != "ok":  # an indeterminate write may take effect again
         return None
     final_by_replica = {read.replica: read for read in final_reads}
     successors = _successors_of(source, operations)
-    for read in reversed(operations):
-        is_served = read.f in READS and read.type == "ok" and read.replica in final_by_replica
-        if is_served and _value_of(read) in successors:
-            write, evidence = successors[_value_of(read)]
+    for read in reversed(successes_of(operations, *READS)):
+        if read.replica in final_by_replica and read_or_written(read) in successors:
+            write, evidence = successors[read_or_written(read)]
             return Reversal(write, (source, evidence), read, final_by_replica[read.replica])
     return None
 
@@ -94,21 +93,14 @@ def _successors_of(
     """Return by value the writes that supersede `source`, each with the operation that shows what its replica had seen."""
     successors: dict[Hashable, tuple[HistoryOperation, HistoryOperation]] = {}
     evidence_by_replica: dict[str, HistoryOperation] = {}
-    acknowledged = (operation for operation in operations if operation.type == "ok")
-    for operation in sorted(acknowledged, key=lambda operation: operation.ended or 0):
+    for operation in sorted(successes_of(operations), key=end_of):
         if operation.replica is None:
             continue
-        value = _value_of(operation)
+        value = read_or_written(operation)
         evidence = evidence_by_replica.get(operation.replica)
         is_later_write = written_value(operation) is not NO_VALUE and precedes(source, operation)
         if is_later_write and evidence is not None and precedes(evidence, operation):
             successors[value] = operation, evidence
-        if value == _value_of(source) or value in successors:
+        if value == read_or_written(source) or value in successors:
             evidence_by_replica.setdefault(operation.replica, operation)
     return successors
-
-
-def _value_of(operation: HistoryOperation) -> Hashable:
-    """Return the value that an operation has read or written."""
-    value = operation.result if operation.f in READS else written_value(operation)
-    return NO_VALUE if value is NO_VALUE else canonical(value)

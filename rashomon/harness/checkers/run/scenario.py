@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import HistoryOperation, pair_events
+from rashomon.harness.history.operations import HistoryOperation, in_call_order, pair_events
 from rashomon.harness.history.values import canonical, show, single_line
 
 
@@ -31,7 +31,7 @@ class ScenarioChecker(Checker):
             return CheckResult(self.name, "unknown", "the run has no scenario: remove this checker from the campaign")
         record = pair_events(history)
         by_process: dict[int | str, deque[HistoryOperation]] = defaultdict(deque)
-        for operation in sorted(record.with_failed(), key=lambda operation: operation.began):
+        for operation in in_call_order(record.with_failed()):
             by_process[operation.process].append(operation)
         checked = 0
         for number, expected in enumerate(options.scenario, 1):

@@ -34,7 +34,14 @@ from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.formats import edn
 from rashomon.harness.history.formats.text import BadLine, numbered_lines, open_text
 from rashomon.harness.history.functions import TAKES_ELEMENT
-from rashomon.harness.history.operations import FINAL, TRANSACTION, HistoryOperation, PairedOperations, fills_in
+from rashomon.harness.history.operations import (
+    FINAL,
+    TRANSACTION,
+    HistoryOperation,
+    PairedOperations,
+    calls_of,
+    fills_in,
+)
 from rashomon.harness.history.values import canonical, show
 
 RETURNING = frozenset({"read", "get", "dequeue", "pop", "contains", "echo", "generate"})
@@ -83,7 +90,7 @@ def drop_early_results(record: PairedOperations) -> bool:
 
     Return whether the arguments were cleared.
     """
-    reads = [operation for operation in record.operations if operation.f == "read"]
+    reads = calls_of(record.operations, "read")
     if any(
         read.type == "ok" and read.value is not None and canonical(read.value) != canonical(read.result)
         for read in reads

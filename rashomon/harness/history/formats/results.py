@@ -13,7 +13,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker
 from rashomon.harness.history.formats.text import BadLine
 from rashomon.harness.history.functions import RETURNS_VALUE, TAKES_ELEMENT
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, fills_in
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, fills_in, in_call_order
 from rashomon.harness.history.values import canonical, show
 
 TAKES_NO_VALUE = RETURNS_VALUE | {"delete", "acquire", "release"}
@@ -145,7 +145,7 @@ def with_null_results(record: PairedOperations, reads: Collection[HistoryOperati
         read.ended = position
         read.return_ns = last_time
     others = (other for other in record.operations if other not in converted)
-    operations = sorted([*others, *successes], key=lambda operation: operation.began)
+    operations = in_call_order([*others, *successes])
     return replace(record, operations=operations, failed=[other for other in record.failed if other not in converted])
 
 

@@ -31,7 +31,7 @@ from typing import TypeVar
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of, in_call_order
 from rashomon.harness.history.values import canonical
 
 _T = TypeVar("_T")
@@ -113,7 +113,7 @@ def find_core(
             is_minimal = is_minimal and fails is not None
     if not exact.fails(core):
         test.fails(core)
-    return Core(sorted(core, key=lambda operation: operation.began), is_minimal, timeline.last_states)
+    return Core(in_call_order(core), is_minimal, timeline.last_states)
 
 
 def _growing_prefixes(items: Sequence[_T]) -> Iterator[Sequence[_T]]:

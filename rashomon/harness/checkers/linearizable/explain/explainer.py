@@ -46,10 +46,15 @@ class Translation(ABC):
     failed: list[HistoryOperation]
     model: Model
     result: PartitionResult
+    original_by_index: dict[int, HistoryOperation]
 
-    @abstractmethod
+    def original(self, operation: HistoryOperation) -> HistoryOperation:
+        """Return the operation from which this one was translated."""
+        return self.original_by_index[operation.index]
+
     def evidence_for(self, operation: HistoryOperation) -> HistoryOperation | None:
         """Return the original operation that justifies the translation of this operation, if it needs one."""
+        return None
 
     @abstractmethod
     def explain(self, violation: Violation, shown: Sequence[HistoryOperation]) -> Explanation:

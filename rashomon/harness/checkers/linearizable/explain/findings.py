@@ -25,7 +25,7 @@ from rashomon.harness.checkers.models.user_model import GuardedModel, guard_mode
 from rashomon.harness.checkers.result import Finding, identity_of, is_lasting_damage, sort_findings
 from rashomon.harness.checkers.text.describe import did, seconds
 from rashomon.harness.history.gc_pause import garbage_collection_paused
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, in_call_order, indexed
 from rashomon.harness.history.values import canonical
 
 _CHECKER = "linearizable"
@@ -163,7 +163,7 @@ def _findings_of_partition(
 
 
 def _finding_of_final_state(key: str, damage: Explanation) -> Finding:
-    proof = sorted(damage.also_named, key=lambda operation: operation.began)
+    proof = in_call_order(damage.also_named)
     shown = [operation.as_json() for operation in proof]
     return Finding(
         _CHECKER, damage.anomaly, damage.sentence, key, shown, damage.also_named[-1].return_ns, omission=damage.omission
@@ -198,9 +198,7 @@ class _View:
     final_reads: int | None = None
 
     def __post_init__(self) -> None:
-        self._originals = {
-            operation.index: operation for operation in (*self.partition.operations, *self.partition.failed)
-        }
+        self._originals = indexed((*self.partition.operations, *self.partition.failed))
 
     def original(self, operation: HistoryOperation) -> HistoryOperation:
         """Return the partition's original operation for an operation that may have been translated."""
@@ -210,7 +208,7 @@ class _View:
         """Return the original operations to show in the finding, including any that justify the translation."""
         shown = set(map(self.original, counterexample.proof.shown))
         shown |= set(self.evidence(counterexample))
-        return sorted(shown, key=lambda operation: operation.began)
+        return in_call_order(shown)
 
     def evidence(self, counterexample: Counterexample) -> list[HistoryOperation]:
         """Return the operations of the partition that justify the translation of the core."""
@@ -242,16 +240,14 @@ def _finding(view: _View, counterexample: Counterexample, budget: Budget) -> Fin
     shown = view.shown(counterexample)
     if len(shown) > _MAX_UNPROVED_OPERATIONS and not proof.is_minimal:
         shown = sorted(shown, key=lambda operation: abs(operation.began - failing.began))[:_MAX_UNPROVED_OPERATIONS]
-    by_index = {operation.index: operation for operation in (*map(view.original, explanation.also_named), *shown)}
+    by_index = indexed((*map(view.original, explanation.also_named), *shown))
     not_minimal = "" if proof.is_minimal or not proof.core else _NOT_MINIMAL
     return Finding(
         checker=_CHECKER,
         anomaly=explanation.anomaly,
         sentence=explanation.sentence + not_minimal,
         key=view.partition.key,
-        operations=[
-            operation.as_json() for operation in sorted(by_index.values(), key=lambda operation: operation.began)
-        ],
+        operations=[operation.as_json() for operation in in_call_order(by_index.values())],
         prefix_end=_end(view, counterexample),
         minimal=proof.is_minimal,
         suggests_initial_value=explanation.suggests_initial_value,

@@ -16,9 +16,9 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, format_finding, timeline
 from rashomon.harness.checkers.result import Finding, Omission
 from rashomon.harness.checkers.run.lost_operations import LostOperations
-from rashomon.harness.checkers.written_values import NO_VALUE, written_value
+from rashomon.harness.checkers.written_values import canonical_written
 from rashomon.harness.history.functions import READS, SETS_VALUE, TAKES_ELEMENT
-from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, calls_of, end_of, precedes, successes_of
 from rashomon.harness.history.values import canonical
 
 _LOSS_BY_FUNCTION = {**dict.fromkeys(SETS_VALUE, "lost write"), "add": "lost element", "append": "lost entry"}
@@ -67,8 +67,8 @@ def _prove(
 ) -> list[Finding]:
     """Return a finding for one of the lost writes, preferably one that a stale read has missed, if any can be named."""
     missed = {finding.omission.update for finding in stale_reads if finding.omission}
-    writes = [write for write in loss.candidates if write.f in _LOSS_BY_FUNCTION]
-    reads = [read for read in finals if read.f in READS]
+    writes = calls_of(loss.candidates, *_LOSS_BY_FUNCTION)
+    reads = calls_of(finals, *READS)
     if not (writes and reads):
         return []
     write, read = next((write for write in writes if write.index in missed), writes[0]), reads[-1]
@@ -94,13 +94,9 @@ def _prove_older(
     value: object, write: HistoryOperation, operations: Sequence[HistoryOperation]
 ) -> list[HistoryOperation]:
     """Return the last write of a value, and a read of the value if only that shows it to be older than `write`."""
-    sources = [other for other in operations if other.f in SETS_VALUE and canonical(value) == _written(other)]
+    sources = [other for other in operations if canonical_written(other) == canonical(value)]
     source = max(sources, key=end_of, default=None)
     if source is None or precedes(source, write):
         return [source] if source else []
-    earlier = (other for other in operations if other.f in READS and other.type == "ok" and precedes(other, write))
+    earlier = (read for read in successes_of(operations, *READS) if precedes(read, write))
     return [source, *[read for read in earlier if canonical(read.result) == canonical(value)][:1]]
-
-
-def _written(write: HistoryOperation) -> object:
-    return NO_VALUE if (value := written_value(write)) is NO_VALUE else canonical(value)

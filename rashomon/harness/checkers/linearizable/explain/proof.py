@@ -29,7 +29,7 @@ from rashomon.harness.checkers.linearizable.explain.values import (
     with_writers,
 )
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of, successes_of
 
 
 @dataclass
@@ -82,9 +82,7 @@ def prove(
         alone = [
             operation for operation in named if operation.type == "ok" and explainer.saw_too_many(operation, operations)
         ]
-        return Proof(
-            alone[:1] or named, True, alone[:1] or [operation for operation in named if operation.type == "ok"]
-        )
+        return Proof(alone[:1] or named, True, alone[:1] or successes_of(named))
     end = max(map(return_of, [failing, *([] if result.failing_operation else named)]))
 
     def as_recorded(part: Sequence[HistoryOperation]) -> list[HistoryOperation]:

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer, explainer_of
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, in_call_order, indexed, precedes
 from rashomon.harness.history.values import canonical
 
 _READ_ALL = ("read", "list")
@@ -31,6 +31,12 @@ def values_read(operation: HistoryOperation) -> list[Any]:
     """
     values = operation.result or []
     return [entry[0] for entry in values] if operation.f == "list" else list(values)
+
+
+def first_difference(first: Sequence[object], second: Sequence[object]) -> int | None:
+    """Return the first position at which two reads have different values, or None if one is a prefix of the other."""
+    pairs = zip(first, second, strict=False)
+    return next((position for position, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
 
 
 def values_of(operations: Sequence[HistoryOperation], model: Model) -> list[Hashable] | None:
@@ -101,14 +107,14 @@ def with_possible_writers(
     for operation in history:
         for value in explainer.values_written(operation):
             writers.setdefault(value, []).append(operation)
-    operations_by_index = {operation.index: operation for operation in operations}
+    operations_by_index = indexed(operations)
     waiting = list(operations)
     while waiting:
         for value in explainer.values_seen(waiting.pop()):
             new = [operation for operation in writers.pop(value, []) if operation.index not in operations_by_index]
-            operations_by_index |= {operation.index: operation for operation in new}
+            operations_by_index |= indexed(new)
             waiting += new
-    return sorted(operations_by_index.values(), key=lambda operation: operation.began)
+    return in_call_order(operations_by_index.values())
 
 
 def _writers_for(
@@ -142,6 +148,6 @@ def _writer(
     ]
     before = [operation for operation in candidates if precedes(operation, observer)]
     if before:
-        return max(before, key=lambda operation: operation.ended or 0)
+        return max(before, key=end_of)
     during = [operation for operation in candidates if observer.ended is None or operation.began < observer.ended]
     return max(during, key=lambda operation: (operation.type == "ok", operation.began), default=None)

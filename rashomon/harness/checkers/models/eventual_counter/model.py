@@ -24,7 +24,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.checkers.rule_checker import RuleChecker
 from rashomon.harness.checkers.text.describe import called, did, returned, via, who
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, begin_of, end_of, precedes
 from rashomon.harness.text import counted, list_names
 
 _MAX_SHOWN_ADDS = 6
@@ -183,7 +183,7 @@ def _empty_sums(adds: Sequence[HistoryOperation]) -> SubsetSums:
 
 def _begun_before(adds: Sequence[HistoryOperation], read: HistoryOperation) -> Sequence[HistoryOperation]:
     """Return the adds that had begun when the read returned."""
-    return adds[: bisect_left(adds, end_of(read), key=lambda add: add.began)]
+    return adds[: bisect_left(adds, end_of(read), key=begin_of)]
 
 
 def _impossible_reads(

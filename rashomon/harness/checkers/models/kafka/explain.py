@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.kafka.steps import POLL_ALL, AssignStep, PollStep, SendStep
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
-from rashomon.harness.checkers.models.shared.wording import action
+from rashomon.harness.checkers.models.shared.wording import action, in_order
 from rashomon.harness.checkers.result import Finding, Omission
 from rashomon.harness.checkers.text.describe import doubt_failures
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
@@ -177,9 +177,10 @@ class Findings:
         gap: MaelstromGap | None = None,
         omission: Omission | None = None,
     ) -> None:
-        lines = [line for _, line in sorted(facts, key=lambda fact: fact[0].began)]
         proof = [operation for operation, _ in facts]
-        finding = self._model.finding(anomaly, [headline, *lines, conclusion], proof, gap=gap, omission=omission)
+        finding = self._model.finding(
+            anomaly, [headline, *in_order(*facts), conclusion], proof, gap=gap, omission=omission
+        )
         self.described.append(replace(finding, key=key))
 
 

@@ -39,7 +39,7 @@ from rashomon.harness.checkers.models.shared.wording import (
 )
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import did
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, indexed, precedes, successes_of, unrejected
 from rashomon.harness.history.values import canonical, show
 
 _NO_ORDER = "A read returned a value that no order of the writes produces."
@@ -110,8 +110,8 @@ class KeyValueExplainer(OneValueExplainer[KeyValue]):
             dataclasses.replace(
                 result, proof=[operation for operation in key.operations if operation.index in in_proof]
             ),
+            indexed((*partition.operations, *partition.failed)),
             key,
-            {operation.index: operation for operation in (*partition.operations, *partition.failed)},
         )
 
     def is_small_proof(self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> bool:
@@ -129,17 +129,13 @@ def _is_register_with_deletes(operations: Sequence[HistoryOperation]) -> bool:
 
 
 def _original_in(operations: Sequence[HistoryOperation]) -> Original:
-    by_index = {operation.index: operation for operation in operations}
+    by_index = indexed(operations)
     return lambda operation: by_index[operation.index]
 
 
 @dataclass
 class _RegisterTranslation(Translation):
     key: KeyAsRegister
-    originals_by_index: dict[int, HistoryOperation]
-
-    def original(self, operation: HistoryOperation) -> HistoryOperation:
-        return self.originals_by_index[operation.index]
 
     def evidence_for(self, operation: HistoryOperation) -> HistoryOperation | None:
         """For an append that was translated to a cas, return the get that shows which value the append followed."""
@@ -164,7 +160,7 @@ def explain_lost_append(
     The append must have returned before the read was invoked. If every value was written only once, it also suffices
     that the append returned before the invocation of another append whose value the read contains.
     """
-    for late in reversed([operation for operation in shown if operation.f == "get" and operation.type == "ok"]):
+    for late in reversed(successes_of(shown, "get")):
         for early in shown:
             if early.f not in ("append", "put") or early.ended is None or _contains(late.result, early.value):
                 continue
@@ -352,11 +348,7 @@ def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation |
             return from_nowhere("A read returned a value that contains a part that was never written.")
     if len(violation.core) > 1:
         return None
-    writers = [
-        operation
-        for operation in violation.history
-        if operation.f in ("put", "append", "cas") and operation.result is not False
-    ]
+    writers = unrejected(violation.history, "put", "append", "cas")
     if any(_contains(late.result, write.value[1] if write.f == "cas" else write.value) for write in writers):
         return from_nowhere(_NO_ORDER)
     return from_nowhere("A read returned a value that was never written.")

@@ -25,7 +25,17 @@ from rashomon.harness.checkers.models.lock.terms import is_number
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import format_finding, timeline
 from rashomon.harness.checkers.text.describe import REENTRANT_LOCK, called, via, what, who
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, precedes
+from rashomon.harness.history.operations import (
+    HistoryOperation,
+    PairedOperations,
+    begin_of,
+    end_of,
+    in_call_order,
+    indexed,
+    precedes,
+    successes_of,
+    unrejected,
+)
 from rashomon.harness.history.values import canonical, show
 
 _MAX_ACQUIRES = 4
@@ -120,7 +130,7 @@ def _holds_between(since: int, until: int, operations: Sequence[HistoryOperation
         if operation.type == "info"
         or (operation.result is False and since <= operation.began and end_of(operation) <= until)
     ]
-    return sorted([*others, *(operation for hold in kept for operation in hold)], key=lambda operation: operation.began)
+    return in_call_order([*others, *(operation for hold in kept for operation in hold)])
 
 
 def _wrong_token(violation: Violation) -> Explanation | None:
@@ -129,7 +139,7 @@ def _wrong_token(violation: Violation) -> Explanation | None:
     Applies only if the operations would be linearizable without their tokens.
     """
     released = _released_holds(violation)
-    known = {operation.index: operation for operation in (*violation.core, *released)}
+    known = indexed((*violation.core, *released))
     with_tokens = [
         operation for operation in known.values() if operation.f == "acquire" and is_number(operation.result)
     ]
@@ -166,7 +176,7 @@ def _compare_tokens(
 
 
 def _releases(violation: Violation) -> list[HistoryOperation]:
-    return [operation for operation in violation.core if operation.f == "release" and operation.result is not False]
+    return unrejected(violation.core, "release")
 
 
 def _acquires_of(violation: Violation, release: HistoryOperation) -> list[HistoryOperation]:
@@ -174,10 +184,8 @@ def _acquires_of(violation: Violation, release: HistoryOperation) -> list[Histor
     owner = canonical(release.value)
     return [
         operation
-        for operation in violation.history
-        if operation.f == "acquire"
-        and operation.result is not False
-        and not precedes(release, operation)
+        for operation in unrejected(violation.history, "acquire")
+        if not precedes(release, operation)
         and (owner is None or operation.value is None or canonical(operation.value) == owner)
     ]
 
@@ -219,11 +227,7 @@ def _wrong_rejection(violation: Violation) -> Explanation | None:
     if rejected is None:
         return None
     others = [operation for operation in violation.core if operation is not rejected and operation.type == "ok"]
-    freed = [
-        operation
-        for operation in others
-        if operation.f == "release" and operation.result is not False and precedes(operation, rejected)
-    ]
+    freed = [operation for operation in unrejected(others, "release") if precedes(operation, rejected)]
     if freed:
         last = max(freed, key=end_of)
         others = [operation for operation in others if not precedes(operation, last)]
@@ -246,11 +250,8 @@ def _pending_acquires(violation: Violation, rejected: HistoryOperation) -> list[
     """Return the acquires that were still pending at the violation and may have taken effect before the rejected acquire."""
     return [
         operation
-        for operation in violation.history
-        if operation.f == "acquire"
-        and operation.result is not False
-        and not precedes(rejected, operation)
-        and end_of(operation) > end_of(violation.last)
+        for operation in unrejected(violation.history, "acquire")
+        if not precedes(rejected, operation) and end_of(operation) > end_of(violation.last)
     ]
 
 
@@ -281,7 +282,7 @@ def _owner(operation: HistoryOperation) -> str:
 
 def _last_change(violation: Violation) -> list[HistoryOperation]:
     """Return the last successful acquire or release among the proof's other operations, as a list of at most one item."""
-    changes = [operation for operation in violation.others if operation.result is not False and operation.type == "ok"]
+    changes = successes_of(unrejected(violation.others, "acquire", "release"))
     return [max(changes, key=end_of)] if changes else []
 
 
@@ -290,11 +291,7 @@ def _two_holders(violation: Violation) -> Explanation | None:
 
     If both acquires have the same holder, the anomaly is `acquired twice` instead of `two holders`.
     """
-    acquires = [
-        operation
-        for operation in violation.core
-        if operation.f == "acquire" and operation.type == "ok" and operation.result is not False
-    ]
+    acquires = successes_of(unrejected(violation.core, "acquire"))
     for early, late in permutations(sorted(acquires, key=end_of), 2):
         owner = canonical(early.value)
         releases = [
@@ -310,7 +307,7 @@ def _two_holders(violation: Violation) -> Explanation | None:
             else "Two clients held the lock at the same time."
         )
         if releases:
-            release = min(releases, key=lambda operation: operation.began)
+            release = min(releases, key=begin_of)
             if release.began <= end_of(late) or end_of(early) >= end_of(late):
                 continue
             reason = [f"{who(release)} did not begin to release the lock{via(release)} until {called(release)}."]

@@ -14,13 +14,12 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from rashomon.harness.checkers.models.lock.terms import owner_in, terms_in
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, begin_of, calls_of, end_of, grouped, unrejected
 from rashomon.harness.history.values import canonical
 
 Item = TypeVar("Item")
@@ -95,11 +94,7 @@ def expiry_ns(acquire: HistoryOperation) -> int | None:
 
 def split_by_owner(operations: Iterable[HistoryOperation]) -> list[list[HistoryOperation]]:
     """Return the operations of each owner, without those that failed."""
-    by_owner = defaultdict(list)
-    for operation in operations:
-        if operation.type != "fail":
-            by_owner[owner_of(operation)].append(operation)
-    return list(by_owner.values())
+    return list(grouped((operation for operation in operations if operation.type != "fail"), owner_of).values())
 
 
 def find_grants(operations: Sequence[HistoryOperation]) -> dict[HistoryOperation, Grant]:
@@ -116,8 +111,8 @@ def find_grants(operations: Sequence[HistoryOperation]) -> dict[HistoryOperation
     for owned in split_by_owner(operations):
         if not (acquires := list(filter(may_be_granted, owned))):
             continue
-        releases = [operation for operation in owned if operation.f == "release"]
-        possible = SuffixMinimum([release for release in releases if release.result is not False], end_of, begin_of)
+        releases = calls_of(owned, "release")
+        possible = SuffixMinimum(unrejected(owned, "release"), end_of, begin_of)
         confirmed = SuffixMinimum([release for release in releases if release.result is not None], begin_of, end_of)
         if len(acquires) == 1 and (unknown := acquires[0]).type == "info":
             freed = next((done for done in releases if done.result is True and done.began > unknown.began), None)
@@ -133,7 +128,3 @@ def find_grants(operations: Sequence[HistoryOperation]) -> dict[HistoryOperation
     for grant in grants.values():
         grant.successor = successors.after(grant.held_from, other_than=grant)
     return grants
-
-
-def begin_of(operation: HistoryOperation) -> int:
-    return operation.began

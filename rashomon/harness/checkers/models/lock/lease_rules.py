@@ -10,7 +10,6 @@ from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.models.lock.grants import (
     Grant,
     SuffixMinimum,
-    begin_of,
     expiry_ns,
     find_grants,
     is_granted,
@@ -21,7 +20,7 @@ from rashomon.harness.checkers.models.lock.grants import (
 from rashomon.harness.checkers.models.lock.terms import is_number, terms_in
 from rashomon.harness.checkers.models.shared.wording import fact, timeline
 from rashomon.harness.checkers.text.describe import called, seconds, who
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, begin_of, calls_of, end_of
 
 
 class LeaseViolation(NamedTuple):
@@ -142,7 +141,7 @@ class LeaseRules:
             yield LeaseViolation("fencing token went back", lines, proof)
 
     def _wrong_refusals(self) -> Iterator[LeaseViolation]:
-        acquires = [operation for operation in self._operations if operation.f == "acquire"]
+        acquires = calls_of(self._operations, "acquire")
         holders = self._possible_holders(acquires)
         contenders = _Claims({acquire: self._end_of_contention(acquire) for acquire in acquires})
         for refusal in acquires:
@@ -171,7 +170,7 @@ class LeaseRules:
         )
 
     def _wrong_releases(self, owned: Sequence[HistoryOperation]) -> Iterator[LeaseViolation]:
-        if not (releases := [operation for operation in owned if operation.f == "release"]):
+        if not (releases := calls_of(owned, "release")):
             return
         possible = self._possible_holders(owned)
         grants = [self._grants[operation] for operation in owned if operation in self._grants]

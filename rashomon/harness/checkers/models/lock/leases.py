@@ -17,7 +17,7 @@ from rashomon.harness.checkers.models.lock.model import Lock
 from rashomon.harness.checkers.models.lock.terms import owner_in, states_terms, terms_problem
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel, operations_by_key
 from rashomon.harness.checkers.result import CheckResult, Finding, sort_findings
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, calls_of
 from rashomon.harness.history.values import is_boolean_or_null, show
 from rashomon.harness.text import counted
 
@@ -52,7 +52,7 @@ class LeasedLock(RuleModel, Lock):
         if not (record.has_times and record.has_invocations):
             sentence = "leases cannot be checked without times: record when each operation was called and returned"
             return CheckResult(self.name, "unknown", sentence)
-        acquires = [operation for operation in record.operations if operation.f == "acquire"]
+        acquires = calls_of(record.operations, "acquire")
         counts = {"acquired": sum(map(is_granted, acquires)), "refused": sum(map(self.pure, acquires))}
         counts |= {"writes": 0, "writes_after_lease": 0, "writes_rejected": 0}
         findings, anomalies = [], Counter[str]()

@@ -15,6 +15,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import has_newer_value, lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_element
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
+from rashomon.harness.checkers.linearizable.explain.values import first_difference
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import (
     acknowledged,
@@ -26,7 +27,7 @@ from rashomon.harness.checkers.models.shared.wording import (
     timeline,
 )
 from rashomon.harness.checkers.result import Omission
-from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, calls_of, end_of, precedes, successes_of
 from rashomon.harness.history.values import canonical, show
 
 _MAX_LISTED = 4
@@ -38,7 +39,7 @@ class LogExplainer(ModelExplainer[Model]):
 
     def explain(self, violation: Violation) -> Explanation:
         """Explain a violation of a log."""
-        reads = [operation for operation in violation.core if operation.f == "read" and operation.type == "ok"]
+        reads = successes_of(violation.core, "read")
         reads.sort(key=end_of, reverse=True)
         entries = list(_entries(violation, reads))
         return (
@@ -103,9 +104,7 @@ def _describe(*entries: _LogPosition) -> list[str]:
 def _entries(violation: Violation, reads: Sequence[HistoryOperation]) -> Iterator[_LogPosition]:
     """Yield the known positions of the appends. Reads reveal a position only for values that were appended exactly once."""
     times = Counter(canonical(operation.value) for operation in violation.history if operation.f == "append")
-    for operation in violation.shown:
-        if operation.f != "append":
-            continue
+    for operation in calls_of(violation.shown, "append"):
         if operation.type == "ok" and operation.result is not None:
             yield _LogPosition(operation, operation.result, None)
         for read in reads:
@@ -156,8 +155,7 @@ def _conflicting_positions(entries: Sequence[_LogPosition], reads: Sequence[Hist
 def _reads_differ(reads: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain two reads that have different values at the same position."""
     for late, early in permutations(reads, 2):
-        pairs = zip(early.result, late.result, strict=False)
-        position = next((position for position, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
+        position = first_difference(early.result, late.result)
         if position is not None:
             facts = in_order(_read_at(early, position), _read_at(late, position))
             sentence = format_finding("Two reads found different values at the same position in the log.", *facts)
@@ -265,7 +263,7 @@ def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanati
     The length of the log is shown either by the result of a read, or by the position of a later append.
     """
     lengths = [(entry.append, entry.position, str(entry)) for entry in entries]
-    reads = [operation for operation in violation.core if operation.f == "read" and operation.type == "ok"]
+    reads = successes_of(violation.core, "read")
     lengths += [(read, len(read.result), fact(read)) for read in reads]
     for appends in (violation.core, violation.known):
         for late, length, line in lengths:

@@ -12,11 +12,11 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
     explain_unwritten_value,
 )
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
-from rashomon.harness.checkers.linearizable.explain.values import values_read
+from rashomon.harness.checkers.linearizable.explain.values import first_difference, values_read
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding, in_order, invoked
 from rashomon.harness.checkers.text.describe import returned, via, who
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, begin_of, calls_of, precedes, successes_of, with_value
 from rashomon.harness.history.values import canonical, show
 
 
@@ -62,12 +62,8 @@ def _sent_before(violation: Violation, late: HistoryOperation) -> list[HistoryOp
         if operation.f == "list"
         for message in values_read(operation)
     }
-    sends = [
-        operation
-        for operation in violation.history
-        if operation.f == "send" and operation.type == "ok" and precedes(operation, late)
-    ]
-    return [send for send in sends if canonical(send.value) in listed]
+    sends = successes_of(violation.history, "send")
+    return [send for send in sends if precedes(send, late) and canonical(send.value) in listed]
 
 
 def _missing(violation: Violation, late: HistoryOperation, others: Sequence[HistoryOperation]) -> Explanation | None:
@@ -98,13 +94,9 @@ def _skipped(violation: Violation, late: HistoryOperation) -> Explanation | None
         if late.f != "list" or operation.f != "send" or _finds(late, operation.value) is not False:
             continue
         for message in values_read(late):
-            sends = [
-                other
-                for other in violation.history
-                if other.f == "send" and canonical(other.value) == canonical(message)
-            ]
+            sends = with_value(calls_of(violation.history, "send"), message)
             if sends and all(precedes(operation, other) for other in sends):
-                later = min(sends, key=lambda other: other.began)
+                later = min(sends, key=begin_of)
                 sentence = format_finding(
                     "A listing lacked a message, but contained one that was sent later.",
                     acknowledged(operation),
@@ -142,8 +134,7 @@ def _two_orders(violation: Violation, late: HistoryOperation) -> Explanation | N
     messages = values_read(late)
     for operation in violation.others:
         others = values_read(operation) if operation.f == "list" else []
-        pairs = zip(others, messages, strict=False)
-        index = next((index for index, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
+        index = first_difference(others, messages)
         if index is not None:
             facts = in_order(
                 (operation, action(operation, f"listed {show(others[index])} as message {index + 1}")),

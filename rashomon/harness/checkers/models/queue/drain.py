@@ -14,7 +14,7 @@ from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
 from rashomon.harness.checkers.single_pass.base import KeyHistory, split_by_key
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
-from rashomon.harness.history.operations import HistoryOperation, end_of, pair_events
+from rashomon.harness.history.operations import HistoryOperation, end_of, in_call_order, pair_events
 from rashomon.harness.history.values import canonical
 from rashomon.harness.text import join_names
 
@@ -89,7 +89,7 @@ class Drain:
         """Why the missing elements may still exist, or None."""
         if not self.is_complete:
             return "the queue was not drained on every replica"
-        attempts = sorted([*self._history.operations, *self._history.failed], key=lambda attempt: attempt.began)
+        attempts = in_call_order([*self._history.operations, *self._history.failed])
         last_by_replica = {attempt.replica: attempt for attempt in attempts if attempt.replica}
         silent = sorted(replica for replica, attempt in last_by_replica.items() if _has_no_response(attempt))
         return f"{join_names(silent)} did not respond in the end" if silent else None

@@ -5,7 +5,7 @@ The code serves both models. A *put* is an enqueue or a push, and a *take* is a 
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 
 from msgspec.structs import replace
@@ -25,7 +25,16 @@ from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
 from rashomon.harness.checkers.models.shared.wording import action, fact, format_finding, timeline
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, did
-from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import (
+    HistoryOperation,
+    calls_of,
+    end_of,
+    grouped,
+    in_call_order,
+    precedes,
+    successes_of,
+    with_value,
+)
 from rashomon.harness.history.values import canonical, show
 
 # The verbs that findings use for inserting and for removing a value. The key is the function that inserts a value.
@@ -43,7 +52,7 @@ class QueueExplainer(ModelExplainer[QueueOrStack]):
     def explain(self, violation: Violation) -> Explanation:
         """Explain a violation of a queue or a stack."""
         put, take = self.model.put, self.model.take
-        takes = [operation for operation in violation.core if operation.f == take and operation.type == "ok"]
+        takes = successes_of(violation.core, take)
         takes.sort(key=end_of, reverse=True)
         successful_takes = [take for take in takes if take.result is not None]
         return (
@@ -83,16 +92,11 @@ def _from_nowhere(violation: Violation, takes: Sequence[HistoryOperation], put: 
 
 def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
     """Explain a value that was removed more often than it was inserted."""
-    for name, times in Counter(canonical(take.result) for take in takes).items():
-        takers = sorted(
-            (operation for operation in takes if canonical(operation.result) == name),
-            key=lambda operation: operation.began,
-        )
-        puts = [
-            operation for operation in violation.history if operation.f == put and canonical(operation.value) == name
-        ]
+    for equal in grouped(takes, lambda take: canonical(take.result)).values():
+        takers = in_call_order(equal)
+        puts = with_value(calls_of(violation.history, put), takers[0].result)
         in_time = [put for put in puts if any(not precedes(taker, put) for taker in takers)]
-        if times > len(in_time):
+        if len(takers) > len(in_time):
             by_then = " by then" if len(in_time) < len(puts) else ""
             often = "once" if len(in_time) == 1 else f"{len(in_time)} times"
             sentence = format_finding(
@@ -106,7 +110,7 @@ def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: s
 
 def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put: str) -> Explanation | None:
     """Explain a dequeue or pop that returned nothing although the container held a value."""
-    puts = [operation for operation in violation.shown if operation.f == put]
+    puts = calls_of(violation.shown, put)
     container = violation.model.name
     headline = f"A client found the {container} empty although it held a value."
     for empty in empties:
@@ -142,18 +146,17 @@ def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put:
 def _takers(violation: Violation, put: HistoryOperation) -> list[HistoryOperation]:
     """Return the operations that removed the value inserted by `put`, or an equal value."""
     name = canonical(put.value)
-    takes = [
-        operation for operation in violation.history if operation.f in ("dequeue", "pop") and operation.type == "ok"
-    ]
+    takes = successes_of(violation.history, "dequeue", "pop")
     return [take for take in takes if take.result is not None and canonical(take.result) == name]
+
+
+def _indeterminate_takes(violation: Violation) -> list[HistoryOperation]:
+    return [take for take in calls_of(violation.history, "dequeue", "pop") if take.type == "info"]
 
 
 def _count_indeterminate_takes(violation: Violation, until: HistoryOperation) -> int:
     """Return how many indeterminate operations may have removed a value before the operation `until` returned."""
-    indeterminate = [
-        operation for operation in violation.history if operation.f in ("dequeue", "pop") and operation.type == "info"
-    ]
-    return sum(operation.began < end_of(until) for operation in indeterminate)
+    return sum(take.began < end_of(until) for take in _indeterminate_takes(violation))
 
 
 def _too_few_indeterminate(violation: Violation, lost: Sequence[HistoryOperation], until: HistoryOperation) -> str:
@@ -163,15 +166,12 @@ def _too_few_indeterminate(violation: Violation, lost: Sequence[HistoryOperation
 
 
 def _never_removed(violation: Violation, put: HistoryOperation) -> str:
-    has_indeterminate_takes = any(
-        operation.f in ("dequeue", "pop") and operation.type == "info" for operation in violation.history
-    )
-    return f"No client {'is known to have removed' if has_indeterminate_takes else 'ever removed'} {show(put.value)}."
+    return f"No client {'is known to have removed' if _indeterminate_takes(violation) else 'ever removed'} {show(put.value)}."
 
 
 def _skipped_value(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
     """Explain a value that was removed while another value was ahead of it in the queue, or above it on the stack."""
-    puts, sources = [operation for operation in violation.core if operation.f == put], _puts(violation.known, put)
+    puts, sources = calls_of(violation.core, put), _puts(violation.known, put)
     for take in takes:
         for first in puts:
             if not _should_come_first(first, take, sources[canonical(take.result)], put):
@@ -191,7 +191,7 @@ def _skipped_value(violation: Violation, takes: Sequence[HistoryOperation], put:
                 anomaly = _lost_or(violation, lost, put, "out of order")
                 return Explanation(anomaly, format_finding(headline, *facts), omission=Omission.of(first, take))
             if all(precedes(take, taker) for taker in takers):
-                (next_taker, *_) = sorted(takers, key=lambda operation: operation.began)
+                (next_taker, *_) = in_call_order(takers)
                 if next_taker in violation.core:
                     facts.append(f"{did(next_taker)} only after {called(next_taker)}.")
                 else:
@@ -202,11 +202,7 @@ def _skipped_value(violation: Violation, takes: Sequence[HistoryOperation], put:
 
 def _puts(history: Sequence[HistoryOperation], put: str) -> defaultdict[Hashable, list[HistoryOperation]]:
     """Group the operations that insert a value by that value."""
-    puts = defaultdict(list)
-    for operation in history:
-        if operation.f == put:
-            puts[canonical(operation.value)].append(operation)
-    return puts
+    return grouped(calls_of(history, put), lambda operation: canonical(operation.value))
 
 
 def _lost_or(violation: Violation, missed: Sequence[HistoryOperation], put: str, otherwise: Anomaly) -> Anomaly:
@@ -217,9 +213,7 @@ def _lost_or(violation: Violation, missed: Sequence[HistoryOperation], put: str,
     missed values. If the run has final reads, they must have found the container empty after the last successful
     removal.
     """
-    takes = [
-        operation for operation in violation.history if operation.f in ("dequeue", "pop") and operation.type == "ok"
-    ]
+    takes = successes_of(violation.history, "dequeue", "pop")
     taken = [end_of(take) for take in takes if take.result is not None]
     final_reads = None if violation.final_reads is None else max([violation.final_reads, *taken])
     puts = _puts(violation.history, put)
@@ -230,10 +224,9 @@ def _lost_or(violation: Violation, missed: Sequence[HistoryOperation], put: str,
         sources = puts[canonical(operation.result)]
         return bool(sources) and _should_come_first(missed[0], operation, sources, put)
 
-    indeterminate = sum(
-        operation.f in ("dequeue", "pop") and operation.type == "info" for operation in violation.history
+    is_lost = len(missed) > len(_indeterminate_takes(violation)) and are_enough(
+        list(filter(misses, takes)), final_reads
     )
-    is_lost = len(missed) > indeterminate and are_enough(list(filter(misses, takes)), final_reads)
     return "lost element" if is_lost else otherwise
 
 

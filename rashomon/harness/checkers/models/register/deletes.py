@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
 from rashomon.harness.checkers.linearizable.explain.explainer import Translation
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
@@ -15,7 +14,7 @@ from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, 
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED
 from rashomon.harness.history.functions import DELETE, READS
-from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, in_call_order, precedes, successes_of
 from rashomon.harness.history.values import canonical
 
 Original = Callable[[HistoryOperation], HistoryOperation]
@@ -32,12 +31,12 @@ def explain_resurrection(
 
     As for a lost write, all final reads must show this. A write that was acknowledged after the delete is lost instead.
     """
-    deletes = [operation for operation in operations if operation.f == DELETE and operation.type == "ok"]
-    reads = [operation for operation in operations if operation.f == "read" and operation.type == "ok"]
+    deletes = successes_of(operations, DELETE)
+    reads = successes_of(operations, "read")
     if not (deletes and reads) or (value := canonical(reads[-1].result)) == initial:
         return None
     delete = deletes[-1]
-    writes = [operation for operation in operations if is_writer(operation)]
+    writes = list(filter(is_writer, operations))
     sources = [write for write in writes if written_value(write) == value]
     if not sources or any(write.type == "ok" and precedes(delete, write) for write in writes):
         return None
@@ -71,11 +70,11 @@ def explain_deleted_value(
 
     The deletes in `core` and `operations` must be translated to writes of `initial`.
     """
-    *earlier, late = sorted(core, key=lambda operation: operation.began)
+    *earlier, late = in_call_order(core)
     if late.f != "read" or not earlier:
         return None
     value = canonical(late.result)
-    writes = [operation for operation in operations if is_writer(operation)]
+    writes = list(filter(is_writer, operations))
     sources = [write for write in writes if written_value(write) == value]
     witness = earlier[-1]
     if value == initial or len(sources) != 1 or not precedes(witness, late):
@@ -87,7 +86,7 @@ def explain_deleted_value(
     if not removals or any(removal.f != DELETE for removal in removals):
         return None
     named = {*map(original, (*sources, *core)), removals[-1]}
-    evidence = sorted(named, key=lambda operation: operation.began)
+    evidence = in_call_order(named)
     sentence = format_finding("A read returned a value that had already been deleted.", *map(_describe, evidence))
     return Explanation("stale read", sentence, tuple(evidence), omission=Omission.of(removals[-1], late))
 
@@ -98,18 +97,9 @@ def _describe(operation: HistoryOperation) -> str:
     return acknowledged(operation) if operation.type == "ok" else invoked(operation)
 
 
-@dataclass
 class DeletesAsWrites(Translation):
     """A register whose deletes are translated to writes of its initial value."""
 
-    original_by_index: dict[int, HistoryOperation]
-
-    def evidence_for(self, operation: HistoryOperation) -> HistoryOperation | None:
-        return None
-
     def explain(self, violation: Violation, shown: Sequence[HistoryOperation]) -> Explanation:
-        deleted = explain_deleted_value(violation.core, self.operations, self.model.initial(), self._original)
-        return deleted or sentences.explain(violation, self._original)
-
-    def _original(self, operation: HistoryOperation) -> HistoryOperation:
-        return self.original_by_index[operation.index]
+        deleted = explain_deleted_value(violation.core, self.operations, self.model.initial(), self.original)
+        return deleted or sentences.explain(violation, self.original)

@@ -21,7 +21,7 @@ from rashomon.harness.checkers.models.register.deletes import DeletesAsWrites, e
 from rashomon.harness.checkers.models.register.model import Register
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
 from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of, in_call_order, indexed
 
 _INITIAL_WIDTH = 200
 """The search for a small proof first considers this many of the latest operations, then ten times as many, and so on."""
@@ -34,12 +34,12 @@ class RegisterExplainer(OneValueExplainer[Register]):
         return sentences.explain(violation)
 
     def translate(self, partition: KeyPartition, budget: Budget) -> Translation | None:
-        originals = {operation.index: operation for operation in (*partition.operations, *partition.failed)}
+        originals = indexed((*partition.operations, *partition.failed))
         if not any(operation.f == DELETE for operation in originals.values()):
             return None
         assert partition.result is not None
         operations = self.model.with_deletes_as_writes(partition.operations)
-        by_index = {operation.index: operation for operation in operations}
+        by_index = indexed(operations)
         failing = partition.result.failing_operation
         result = dataclasses.replace(
             partition.result,
@@ -98,7 +98,7 @@ class RegisterExplainer(OneValueExplainer[Register]):
         writes = [
             writer if writer.f == "write" else replace(writer, f="write", value=writer.value[1]) for writer in writers
         ]
-        return sorted([*writes, *near], key=lambda operation: operation.began)
+        return in_call_order([*writes, *near])
 
     def weaken(self, failing: HistoryOperation, after_end: int) -> HistoryOperation:
         weakened = super().weaken(failing, after_end)

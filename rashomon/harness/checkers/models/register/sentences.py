@@ -37,8 +37,16 @@ from rashomon.harness.checkers.text.describe import (
 )
 from rashomon.harness.checkers.text.initial_value_hint import initial_value_hint
 from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.operations import (
+    NEVER,
+    HistoryOperation,
+    begin_of,
+    end_of,
+    grouped,
+    in_call_order,
+    precedes,
+)
+from rashomon.harness.history.values import show
 
 _NONE = object()  # stands for "no value", since None is a valid register value
 
@@ -54,23 +62,17 @@ def explain(
     to the key's operation, and `read_of` maps an append to the read that shows which value the append followed.
     """
     explainer = _Explainer(violation, original, read_of)
-    attempts = [
-        explainer.from_nowhere,
-        explainer.from_the_future,
-        lambda: explainer.stale_read_of_repeated_value(violation.core),
-        explainer.cas_rejected_wrongly,
-    ]
-    if not explainer.is_ambiguous():
-        attempts += [
-            explainer.two_cas_from_one_value,
-            explainer.cas_cycle,
-            explainer.stale_value_or_reversed_order,
-        ]
-    for attempt in attempts:
-        explanation = attempt()
-        if explanation is not None:
-            return explanation
-    return explainer.no_order()
+    explanation = (
+        explainer.from_nowhere()
+        or explainer.from_the_future()
+        or explainer.stale_read_of_repeated_value(violation.core)
+        or explainer.cas_rejected_wrongly()
+    )
+    if explanation is None and not explainer.is_ambiguous():
+        explanation = (
+            explainer.two_cas_from_one_value() or explainer.cas_cycle() or explainer.stale_value_or_reversed_order()
+        )
+    return explanation or explainer.no_order()
 
 
 class _Explainer:
@@ -91,14 +93,13 @@ class _Explainer:
         assert isinstance(violation.model, Register)
         self.initial = violation.model.initial()
         self.initial_json = violation.model.initial_value
-        self.proof = sorted(violation.shown, key=lambda operation: operation.began)
+        self.proof = in_call_order(violation.shown)
         self.history = violation.history
         self.final_reads = violation.final_reads
         self.failed = violation.failed
-        self.proof_writer_by_value: dict[Hashable, HistoryOperation] = {}
-        for operation in self.proof:
-            if is_writer(operation):
-                self.proof_writer_by_value.setdefault(written_value(operation), operation)
+        self.proof_writer_by_value = {
+            written_value(writer): writer for writer in filter(is_writer, reversed(self.proof))
+        }
         self.observers = [
             operation
             for operation in self.proof
@@ -107,11 +108,8 @@ class _Explainer:
         """The reads and successful cas operations in the proof. An indeterminate cas counts if the value that it wrote
         was seen.
         """
-        self.writers_by_value: dict[Hashable, list[HistoryOperation]] = {}
+        self.writers_by_value = grouped(filter(is_writer, self.history), written_value)
         """All writers in the whole history, grouped by the value that they wrote."""
-        for operation in self.history:
-            if is_writer(operation):
-                self.writers_by_value.setdefault(written_value(operation), []).append(operation)
         self.repeated = {value for value, writers in self.writers_by_value.items() if len(writers) > 1}
         """The values that were written more than once. A delete repeats the initial value."""
         if any(original(writer).f == DELETE for writer in self._writers_in_history(self.initial)):
@@ -158,7 +156,7 @@ class _Explainer:
                 ):
                     witness = self._witness_of(other, (*path, operation))
                     known += [] if witness is None else [witness]
-        return min(known, key=lambda operation: operation.ended or 0, default=None)
+        return min(known, key=end_of, default=None)
 
     def _facts(self, operation: HistoryOperation) -> list[str]:
         """Describe an operation in one line. Add a second line if another operation was the first to prove that it took
@@ -205,7 +203,7 @@ class _Explainer:
         writes = ((self.original(write), _written_json(write)) for write in self.history if is_writer(write))
         if explanation := explain_other_type(observer, _seen_json(observer), writes, sentence):
             return explanation
-        if any(is_writer(write) and precedes(write, observer) for write in self.history):
+        if self._follows_a_write(observer):
             return Explanation("value from nowhere", sentence)
         is_cas = observer.f == "cas" and self.original(observer).f == "cas"
         cause = f"Possible cause: {IGNORED_ON_MISSING_KEY}." if is_cas else ""
@@ -221,7 +219,7 @@ class _Explainer:
             if value == self.initial or not writers or witness is None:
                 continue
             if all(precedes(witness, writer) for writer in writers):
-                first = min(writers, key=lambda writer: writer.began)
+                first = min(writers, key=begin_of)
                 reader = self.read_of(observer)
                 if reader is not None:
                     return self._appended_too_early(observer, witness, first, reader)
@@ -235,12 +233,13 @@ class _Explainer:
                 return Explanation("value from the future", sentence, (first,), suggests_initial_value=bool(hint))
         return None
 
+    def _follows_a_write(self, observer: HistoryOperation) -> bool:
+        return any(is_writer(write) and precedes(write, observer) for write in self.history)
+
     def _default_value_hint(self, observer: HistoryOperation) -> str:
         """Suggest `--initial` if a typical default such as 0 or "" was seen before any write had been acknowledged."""
         value = _seen_json(observer)
-        if value or self.initial_json is not None:
-            return ""
-        if any(is_writer(write) and precedes(write, observer) for write in self.history):
+        if value or self.initial_json is not None or self._follows_a_write(observer):
             return ""
         return initial_value_hint(show(value))
 
@@ -269,7 +268,7 @@ class _Explainer:
         """
         if len(core) != 2:
             return None
-        early, late = sorted(core, key=lambda operation: operation.began)
+        early, late = in_call_order(core)
         if not precedes(early, late) or not _is_observer(late) or is_failed_cas(late):
             return None
         (value,) = observed_values(late)
@@ -373,7 +372,7 @@ class _Explainer:
 
     def stale_value_or_reversed_order(self) -> Explanation | None:
         """Explain a value that was seen after another value had replaced it."""
-        for late in sorted(self.observers, key=lambda operation: operation.began, reverse=True):
+        for late in sorted(self.observers, key=begin_of, reverse=True):
             (old,) = observed_values(late)
             for writer in reversed(self.proof):
                 if not is_writer(writer) or writer is late or written_value(writer) == old:
@@ -487,7 +486,7 @@ class _Explainer:
         any.
         """
         observers = [operation for operation in self.history if precedes(operation, late) and _sees(operation, value)]
-        return min(observers, key=lambda operation: operation.ended or 0, default=None)
+        return min(observers, key=end_of, default=None)
 
     def _name_stale_value(self, late: HistoryOperation, old: Hashable, writer: HistoryOperation) -> tuple[Anomaly, str]:
         """Return the anomaly for a stale value, and a line that justifies it, which may be empty.
@@ -621,6 +620,6 @@ def _written_json(operation: HistoryOperation) -> Any:
 
 def _json_in(operation: HistoryOperation, value: Hashable) -> Any:
     """Return the original JSON form of a canonical `value` that the operation wrote or saw."""
-    if is_writer(operation) and canonical(_written_json(operation)) == value:
+    if is_writer(operation) and written_value(operation) == value:
         return _written_json(operation)
     return _seen_json(operation)

@@ -29,7 +29,7 @@ from rashomon.harness.checkers.models.shared.wording import (
 )
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, via, who
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, begin_of, precedes, successes_of
 from rashomon.harness.history.values import canonical, show, single_line
 from rashomon.harness.text import counted
 
@@ -91,7 +91,7 @@ def _missing_revision(violation: Violation) -> Explanation | None:
     model, operation = violation.model, violation.last
     if not isinstance(model, Revisions) or model.gaps or len(violation.core) > 1:
         return None
-    created = {revision_of(other) for other in violation.history if other.type == "ok" and is_change(other)}
+    created = _created_revisions(violation)
     before = sum(model.first_revision < revision <= revision_of(operation) for revision in created)
     missing = revision_of(operation) - model.first_revision - before
     possible = [other for other in violation.known if other.type == "info" and other.f not in ("get", "range")]
@@ -144,7 +144,7 @@ def _unwritten_value(violation: Violation) -> Explanation | None:
         if not writers:
             unwritten = Explanation("value from nowhere", format_finding(_DISAGREEMENTS["value from nowhere"], seen))
             return _failed_write_seen(violation, operation, key, canonical(value)) or unwritten
-        first = min(writers, key=lambda other: other.began)
+        first = min(writers, key=begin_of)
         if precedes(operation, first):
             began = f"{who(first)} did not begin to put {single_line(key)} = {show(value)}{via(first)} until {called(first)}."
             sentence = format_finding("A read returned a value before it was written.", seen, began)
@@ -241,9 +241,7 @@ def _too_few_changes(violation: Violation) -> Explanation | None:
     model = violation.model
     if not isinstance(model, Revisions) or model.gaps:
         return None
-    created = {
-        revision_of(operation) for operation in violation.history if operation.type == "ok" and is_change(operation)
-    }
+    created = _created_revisions(violation)
     last = max(map(revision_of, violation.core))
     missing = [
         revision_number
@@ -264,6 +262,10 @@ def _too_few_changes(violation: Violation) -> Explanation | None:
 def _no_order(violation: Violation) -> Explanation:
     headline = "No order of these operations explains their results."
     return Explanation("no order", format_finding(headline, *timeline(violation.core, _describe)))
+
+
+def _created_revisions(violation: Violation) -> set[int]:
+    return {revision_of(operation) for operation in successes_of(violation.history) if is_change(operation)}
 
 
 def _may_put(operation: HistoryOperation, key: str) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from itertools import islice
 
 from rashomon.harness.checkers.anomalies import Anomaly
@@ -32,7 +32,15 @@ from rashomon.harness.checkers.models.shared.wording import (
 )
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import returned, via, who
-from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import (
+    NEVER,
+    HistoryOperation,
+    calls_of,
+    end_of,
+    precedes,
+    successes_of,
+    unrejected,
+)
 from rashomon.harness.history.values import canonical, show
 
 _ELEMENT_MISSING = "An element that had been added was missing from the set."
@@ -47,9 +55,7 @@ class SetExplainer(ModelExplainer[Model]):
 
     def explain(self, violation: Violation) -> Explanation:
         """Explain a violation of a set."""
-        latest_first = sorted(
-            (operation for operation in violation.core if operation.type == "ok"), key=end_of, reverse=True
-        )
+        latest_first = sorted(successes_of(violation.core), key=end_of, reverse=True)
         return (
             _from_nowhere(violation, latest_first)
             or _two_that_differ(violation, latest_first)
@@ -131,13 +137,13 @@ def _differences(early: HistoryOperation, late: HistoryOperation) -> list[object
     return list(islice(differing, _MAX_TRIED))
 
 
-def _elements(operations: Iterable[HistoryOperation]) -> Iterator[object]:
-    seen: set[object] = set()
+def _elements(operations: Iterable[HistoryOperation]) -> dict[object, object]:
+    """Map each canonical element of these operations to its original JSON form."""
+    elements: dict[object, object] = {}
     for operation in operations:
         for value in operation.result if operation.f == "read" else [operation.value]:
-            if (element := canonical(value)) not in seen:
-                seen.add(element)
-                yield element
+            elements.setdefault(canonical(value), value)
+    return elements
 
 
 def _is_contradiction_about(violation: Violation, operations: Sequence[HistoryOperation], element: object) -> bool:
@@ -151,7 +157,7 @@ def _is_contradiction_about(violation: Violation, operations: Sequence[HistoryOp
 
 
 def _explain_two(violation: Violation, early: HistoryOperation, late: HistoryOperation, element: object) -> Explanation:
-    value = _value([early, late], element)
+    value = _elements([early, late])[element]
     if not _found(late, element):
         was_added = early.f == "add" and early.result is not False
         sentence = format_finding(
@@ -182,7 +188,7 @@ def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation])
         ]
         if late is None or not concerned:
             return None
-        value, others = _value(violation.core, element), timeline(concerned)
+        value, others = _elements(violation.core)[element], timeline(concerned)
         if _found(late, element):
             sentence = format_finding(_PHANTOM_ELEMENT, *others, f"{_describe_present(late, value)} {during(late)}.")
             return Explanation("phantom element", sentence)
@@ -193,12 +199,10 @@ def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation])
 
 def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain a read that contains an element but lacks another element that was added earlier."""
-    if any(operation.f == "remove" for operation in violation.known):
+    if calls_of(violation.known, "remove"):
         return None
-    adds = [operation for operation in violation.shown if operation.f == "add"]
-    for read in latest_first:
-        if read.f != "read":
-            continue
+    adds = calls_of(violation.shown, "add")
+    for read in calls_of(latest_first, "read"):
         for early in adds:
             for late in adds:
                 if (
@@ -219,7 +223,7 @@ def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> 
 
 def _two_reads(latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain two reads that each contain an element that the other read lacks."""
-    reads = [operation for operation in latest_first if operation.f == "read"]
+    reads = calls_of(latest_first, "read")
     if len(reads) != 2:
         return None
     late, early = reads
@@ -235,16 +239,6 @@ def _two_reads(latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     return Explanation("order reversed", sentence)
 
 
-def _value(operations: Iterable[HistoryOperation], element: object) -> object:
-    """Return the original JSON form of a canonical element, as it occurs in these operations."""
-    values = (
-        value
-        for operation in operations
-        for value in (operation.result if operation.f == "read" else [operation.value])
-    )
-    return next(value for value in values if canonical(value) == element)
-
-
 def _stale_or_lost(violation: Violation, late: HistoryOperation, element: object) -> Anomaly:
     """Classify an element that `late` did not find as a lost element or a stale read.
 
@@ -253,7 +247,7 @@ def _stale_or_lost(violation: Violation, late: HistoryOperation, element: object
     concerned = [
         operation for operation in violation.history if operation.f == "read" or canonical(operation.value) == element
     ]
-    adds = [operation for operation in concerned if operation.f == "add" and operation.result is not False]
+    adds = unrejected(concerned, "add")
     added_again = min((add.began for add in adds[1:] if end_of(add) > late.began), default=NEVER)
     present = [
         operation

@@ -24,7 +24,7 @@ from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, F
 from rashomon.harness.checkers.text.describe import who
 from rashomon.harness.history.formats.text import SECOND
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations, in_call_order, successes_of
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import list_names
 
@@ -84,7 +84,7 @@ def split_operations(record: PairedOperations, read: str = "read") -> list[KeyOp
                 key,
                 [update for update in updates if update.type != "fail"],
                 [update for update in updates if update.type == "fail"],
-                [operation for operation in operations if operation.f == read and operation.type == "ok"],
+                successes_of(operations, read),
                 _find_final_reads(operations, read, record, are_marked),
             )
         )
@@ -103,7 +103,7 @@ def _find_final_reads(
         attempts, were_quiet = [read for read in operations if read.is_final and read.f == f], True
     else:
         attempts, were_quiet = _unmarked_final_reads(operations, f, record.has_times)
-    successes = [read for read in attempts if read.type == "ok"]
+    successes = successes_of(attempts)
     last_began = {node_of(read): read.began for read in successes}
     nodes = [*map(node_of, attempts), *_expected_nodes(operations, f, record, all_processes=are_marked)]
     silent_nodes = [
@@ -139,7 +139,7 @@ def _unmarked_final_reads(
     last_reads = {node_of(read): read for read in reads}
     if late := [read for read in reads if has_times and read.call_ns >= time + QUIET_SECONDS * SECOND]:
         return late, True
-    return sorted(last_reads.values(), key=lambda read: read.began), False
+    return in_call_order(last_reads.values()), False
 
 
 def _expected_nodes(

@@ -19,7 +19,7 @@ from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms, search_both_ways
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, successes_of
 from rashomon.harness.history.values import canonical
 
 
@@ -33,7 +33,7 @@ class SequenceAlgorithms(ModelAlgorithms[Model]):
 
 def search_sequence(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:
     """Search for a linearization of the history. `model` must be a `Log` or a `Mailbox`."""
-    reads = [operation for operation in operations if operation.f in ("read", "list") and operation.type == "ok"]
+    reads = successes_of(operations, "read", "list")
     longest = max(reads, key=lambda read: len(read.result), default=None)
     seen: tuple[Hashable, ...] = ()
     if longest is not None:

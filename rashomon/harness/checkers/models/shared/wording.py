@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from rashomon.harness.checkers.text.describe import called, did, doubt_failures, returned, via, what, who
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, in_call_order
 
 
 def format_finding(headline: str, *facts: str) -> str:
@@ -27,7 +27,7 @@ def fact(operation: HistoryOperation, describe: Callable[[HistoryOperation], str
 
 def timeline(operations: Iterable[HistoryOperation], describe: Callable[[HistoryOperation], str] = did) -> list[str]:
     """Describe each operation in one line, in the order of invocation. Duplicates are listed once."""
-    return [fact(operation, describe) for operation in sorted(set(operations), key=lambda operation: operation.began)]
+    return [fact(operation, describe) for operation in in_call_order(set(operations))]
 
 
 def in_order(*facts: tuple[HistoryOperation, str]) -> list[str]:

@@ -11,7 +11,7 @@ from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, format_finding
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, returned, what
-from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, begin_of, end_of, precedes, successes_of, unrejected
 from rashomon.harness.history.values import canonical
 
 _WRONGLY_REJECTED = "A write was rejected although the register was still empty."
@@ -32,11 +32,7 @@ class WriteOnceExplainer(OneValueExplainer[Model]):
 
 def _written_twice(violation: Violation) -> Explanation | None:
     """Explain two writes that both succeeded."""
-    writes = [
-        operation
-        for operation in violation.core
-        if operation.f == "write" and operation.type == "ok" and operation.result is not False
-    ]
+    writes = successes_of(unrejected(violation.core, "write"))
     if len(writes) < 2:
         return None
     sentence = format_finding("Two writes to a write-once register both succeeded.", *map(acknowledged, writes[:2]))
@@ -51,8 +47,7 @@ def _never_written(violation: Violation) -> Explanation | None:
             if explanation is not None:
                 return explanation
         if operation.f == "write" and operation.result is False:
-            writes = [other for other in violation.history if other.f == "write" and other.result is not False]
-            first = min(writes, key=lambda other: other.began, default=None)
+            first = min(unrejected(violation.history, "write"), key=begin_of, default=None)
             if first is None:
                 sentence = format_finding(_WRONGLY_REJECTED, _rejected(operation), "No other write can have succeeded.")
                 return Explanation("write refused wrongly", sentence)
@@ -66,9 +61,7 @@ def _never_written(violation: Violation) -> Explanation | None:
 
 def _found_too_early(violation: Violation) -> Explanation | None:
     """Explain a read that returned a value, or a write that was rejected, before the only successful write was invoked."""
-    for write in violation.core:
-        if write.f != "write" or write.result is False:
-            continue
+    for write in unrejected(violation.core, "write"):
         began = f"The successful write, {what(write)}, did not begin until {called(write)}."
         for operation in violation.core:
             if not precedes(operation, write):
@@ -113,8 +106,8 @@ def _changed(violation: Violation) -> Explanation | None:
 
 def _forgotten(violation: Violation) -> Explanation | None:
     """Explain a read that found the register empty, although an earlier operation shows that it had been written."""
-    for late in violation.core:
-        if late.f != "read" or late.result is not None or late.type != "ok":
+    for late in successes_of(violation.core, "read"):
+        if late.result is not None:
             continue
         earlier = [operation for operation in violation.core if precedes(operation, late)]
         if earlier:
@@ -125,7 +118,7 @@ def _forgotten(violation: Violation) -> Explanation | None:
                 _evidence_of_write(first),
                 action(late, "found the register empty"),
             )
-            writes = (write for write in violation.shown if write.f == "write" and write.result is not False)
+            writes = iter(unrejected(violation.shown, "write"))
             return Explanation(anomaly, sentence, omission=Omission.of(next(writes, None), late))
     return None
 

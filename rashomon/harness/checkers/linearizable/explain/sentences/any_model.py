@@ -5,6 +5,7 @@ from __future__ import annotations
 from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_during
 from rashomon.harness.checkers.text.describe import what
+from rashomon.harness.history.operations import in_call_order
 
 _MAX_LISTED = 6
 _MAX_REASONS = 2
@@ -17,8 +18,7 @@ def explain(violation: Violation) -> Explanation:
         lines = ["An operation returned a result that was impossible at every point between its call and its return."]
     else:
         lines = [f"The results of {count} operations contradict each other."]
-    in_call_order = sorted(violation.shown, key=lambda operation: operation.began)
-    lines += [f"{did_during(operation)}." for operation in in_call_order[:_MAX_LISTED]]
+    lines += [f"{did_during(operation)}." for operation in in_call_order(violation.shown)[:_MAX_LISTED]]
     if count > _MAX_LISTED:
         lines.append(f"The proof has {count - _MAX_LISTED} more.")
     if reason := _reason(violation):

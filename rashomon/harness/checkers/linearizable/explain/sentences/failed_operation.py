@@ -14,7 +14,7 @@ from rashomon.harness.checkers.linearizable.explain.explainer import explainer_o
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_of
 from rashomon.harness.checkers.text.describe import doubt_failures, what
-from rashomon.harness.history.operations import HistoryOperation, with_unknown_outcome
+from rashomon.harness.history.operations import HistoryOperation, in_call_order, with_unknown_outcome
 
 _EXPLAINED_ALREADY = ("value from nowhere", "value from the future", "failed write seen")
 _COUNTING_ANOMALIES = ("no such place", "no such sum", "counter too high")
@@ -77,7 +77,7 @@ def find_explaining(violation: Violation, operations: Sequence[HistoryOperation]
 def _is_violation_with(violation: Violation, failed: Sequence[HistoryOperation]) -> bool | None:
     """Return whether the core stays contradictory if the `failed` operations may have taken effect, or None if undecided."""
     possible = [with_unknown_outcome(operation) for operation in failed]
-    history = sorted([*violation.known, *possible], key=lambda operation: operation.began)
+    history = in_call_order([*violation.known, *possible])
     return is_contradiction(violation.core, history, violation.model, violation.budget)
 
 

@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.linearizable.explain.values import values_read
 from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
-from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import NEVER, HistoryOperation, calls_of, end_of, precedes
 from rashomon.harness.history.values import canonical
 
 
@@ -69,10 +69,7 @@ def has_newer_value(
 
     `write` is the name of the operation that writes values.
     """
-    older = {
-        canonical(operation.value) for operation in history if operation.f == write and not precedes(early, operation)
-    }
-    newer = {
-        canonical(operation.value) for operation in history if operation.f == write and precedes(early, operation)
-    } - older
+    writes = calls_of(history, write)
+    older = {canonical(operation.value) for operation in writes if not precedes(early, operation)}
+    newer = {canonical(operation.value) for operation in writes} - older
     return not newer.isdisjoint(map(canonical, values_read(read)))

@@ -12,7 +12,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import E
 from rashomon.harness.checkers.linearizable.explain.values import values_read
 from rashomon.harness.checkers.models.shared.wording import failed_write_seen
 from rashomon.harness.checkers.text.describe import called, doubt_failures, returned, via, what, who
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, begin_of, calls_of, precedes, unrejected, with_value
 from rashomon.harness.history.values import canonical, show
 
 _MAX_TRIED = 50
@@ -36,20 +36,15 @@ def explain_unwritten_value(
     `write` is the name of the operation that writes values. `seen` is a clause that describes the observation, without
     a final period, such as `p2 read 5 by 3.000 s`.
     """
-    name = canonical(value)
-    writes = [
-        operation
-        for operation in violation.history
-        if operation.f == write and canonical(operation.value) == name and operation is not observer
-    ]
-    effective = [operation for operation in writes if operation.result is not False]
+    writes = [other for other in with_value(calls_of(violation.history, write), value) if other is not observer]
+    effective = unrejected(writes, write)
     if effective:
-        first = min(effective, key=lambda operation: operation.began)
+        first = min(effective, key=begin_of)
         if not precedes(observer, first):
             return None
         sentence = f"{_FROM_THE_FUTURE}\n{seen}.\n{what(first)} did not begin until {called(first)}."
         return Explanation("value from the future", sentence, (first,))
-    failed = [attempt for attempt in violation.failed if attempt.f == write and canonical(attempt.value) == name]
+    failed = with_value(calls_of(violation.failed, write), value)
     for attempt in failed:
         if not precedes(observer, attempt):
             lines = [
@@ -120,10 +115,9 @@ def explain_unwritten_element(
 def _unwritten_elements(violation: Violation, reads: Sequence[HistoryOperation], write: str) -> Iterator[Explanation]:
     for read in reads:
         verb = "listed" if read.f == "list" else "read"
-        in_time = [
-            operation for operation in violation.history if operation.f == write and not precedes(read, operation)
-        ]
-        written = {canonical(operation.value) for operation in in_time if operation.result is not False}
+        written = {
+            canonical(other.value) for other in unrejected(violation.history, write) if not precedes(read, other)
+        }
         for value in values_read(read):
             if canonical(value) not in written:
                 seen = f"{who(read)} {verb} {show(value)}{via(read)} by {returned(read)}"
