@@ -57,8 +57,9 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple
 
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.result import CheckResult, RejectedOperation
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import PairedOperations
 
 if TYPE_CHECKING:
     from rashomon.harness.checkers.options import CheckerOptions  # needs pydantic, and `rashomon check` doesn't
@@ -227,6 +228,15 @@ class Checker(ABC):
     @abstractmethod
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         """Return the verdict on the history, with its findings and statistics."""
+
+
+def rejection(checker: str, record: PairedOperations, model: Model) -> CheckResult | None:
+    """Return the result `unknown` if an operation does not match the model."""
+    for operation in record.operations:
+        if (problem := model.problem(operation)) is not None:
+            sentence = f"the operation at event {operation.index} cannot be checked: {problem}"
+            return CheckResult(checker, "unknown", sentence, rejected=RejectedOperation(operation.f, problem))
+    return None
 
 
 def run_checker(checker: Checker, history: Sequence[Event], options: CheckOptions) -> CheckResult:

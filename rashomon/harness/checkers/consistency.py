@@ -76,7 +76,7 @@ class Consistency(OperationsChecker):
             phrases[-1] = f"but {phrases[-1]}"
         required = results.get(self.options.at_least)  # None if a stronger model holds
         statistics = {
-            "ok": sum(operation.type == "ok" for operation in record.operations),
+            "ok": record.counts()["ok"],
             "strongest": strongest,
             "models": {level: result.verdict for level, result in results.items()},
         }

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import ClassVar
 
-from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
+from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits, rejection
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.models.rule_model import RuleModel
-from rashomon.harness.checkers.result import CheckResult, RejectedOperation
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import PairedOperations, pair_events
 
@@ -30,24 +30,16 @@ def check_run_by_rules(history: Sequence[Event], model: RuleModel, limits: Limit
         record = pair_events(history)
     except BadHistory as error:
         return CheckResult(model.name, "unknown", f"the history is malformed: {error}")
-    for operation in record.operations:
-        if (problem := model.problem(operation)) is not None:
-            sentence = f"the operation at event {operation.index} cannot be checked: {problem}"
-            return CheckResult(model.name, "unknown", sentence, rejected=RejectedOperation(operation.f, problem))
+    if (rejected := rejection(model.name, record, model)) is not None:
+        return rejected
     record.is_from_run = True
     return check_by_rules(record, model, limits)
 
 
 def check_by_rules(record: PairedOperations, model: RuleModel, limits: Limits) -> CheckResult:
     """Check operations that were validated with `model.problem`, and add the counts of their outcomes to the statistics."""
-    succeeded = sum(operation.type == "ok" for operation in record.operations)
-    counts = {
-        "operations": len(record.operations) + len(record.failed),
-        "ok": succeeded,
-        "crashed": len(record.operations) - succeeded,
-        "failed": len(record.failed),
-    }
-    if not succeeded:
+    counts = record.counts()
+    if not counts["ok"]:
         return CheckResult(
             model.name, "unknown", "there is nothing to check: no operation succeeded", statistics=counts
         )

@@ -9,7 +9,7 @@ from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.models.shared.wording import failed_or_rejected, failed_write_seen
 from rashomon.harness.checkers.text.describe import called, what
 from rashomon.harness.history.functions import READS, SETS_VALUE, WRITES
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
 
 NO_VALUE = object()
@@ -39,6 +39,15 @@ def canonical_seen(operation: HistoryOperation) -> Hashable:
 def read_or_written(operation: HistoryOperation) -> Hashable:
     """Return the canonical value that an operation has read or written, or `NO_VALUE`."""
     return canonical(operation.result) if operation.f in READS else canonical_written(operation)
+
+
+def first_sightings(operations: Iterable[HistoryOperation]) -> dict[Hashable, float]:
+    """Return for each canonical value the earliest return of an operation that saw it."""
+    seen_by: dict[Hashable, float] = {}
+    for operation in operations:
+        if (value := canonical_seen(operation)) is not NO_VALUE:
+            seen_by[value] = min(seen_by.get(value, NEVER), end_of(operation))
+    return seen_by
 
 
 def rejected_writes(operations: Iterable[HistoryOperation]) -> dict[tuple[str, Hashable], HistoryOperation]:

@@ -131,7 +131,7 @@ class HistoryWriter:
 
     def note(self, text: str, replica: str | None = None) -> Event:
         """Append a note by the harness to the history. `replica` names the replica that the note concerns, if any."""
-        event: Event = {"type": "info", "process": HARNESS, "f": "note", "value": text}
+        event = harness_event("note", text)
         if replica is not None:
             event["replica"] = replica
         return self.append(event)
@@ -312,3 +312,13 @@ def _parse_by_json(line: bytes) -> Any:
 def last_time(events: Iterable[Event]) -> int:
     """Return the latest time in a history, in nanoseconds, or 0 if the history is empty."""
     return int(max((time for event in events if (time := as_number(event.get("time"))) is not None), default=0))
+
+
+def harness_event(f: str, value: str, **fields: Any) -> Event:
+    """Return an event in which the harness records something about a run. `value` says it in words."""
+    return {"type": "info", "process": HARNESS, "f": f, "value": value, **fields}
+
+
+def recorded_by_harness(history: Iterable[Event], f: str) -> Iterator[Event]:
+    """Yield the harness's events of one kind."""
+    return (event for event in history if event.get("process") == HARNESS and event.get("f") == f)

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, fields
 from typing import NamedTuple
 
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import Event, harness_event, recorded_by_harness
 
 MESSAGES = "messages"
 
@@ -37,14 +37,13 @@ class MessageCounts:
 
     def as_event(self) -> Event:
         text = f"{self.total:,} messages, {self.servers:,} of them between servers"
-        return {"type": "info", "process": HARNESS, "f": MESSAGES, "value": text, **asdict(self)}
+        return harness_event(MESSAGES, text, **asdict(self))
 
 
 def message_counts(history: Iterable[Event]) -> MessageCounts | None:
     """Return the counts that a history records, or None if it has none."""
-    for event in history:
-        if event.get("f") == MESSAGES and event.get("process") == HARNESS:
-            counts = [event.get(count.name) for count in fields(MessageCounts)]
-            if all(type(count) is int for count in counts):
-                return MessageCounts(*counts)  # type: ignore[arg-type]
+    for event in recorded_by_harness(history, MESSAGES):
+        counts = [event.get(count.name) for count in fields(MessageCounts)]
+        if all(type(count) is int for count in counts):
+            return MessageCounts(*counts)  # type: ignore[arg-type]
     return None

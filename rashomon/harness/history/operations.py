@@ -20,6 +20,7 @@ import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Any, Literal, TypeVar
 
 from msgspec import Struct, structs
@@ -136,6 +137,16 @@ class PairedOperations:
     def with_failed(self) -> list[HistoryOperation]:
         """Return `operations`, followed by `failed`."""
         return [*self.operations, *self.failed]
+
+    def counts(self) -> dict[str, int]:
+        """Return the number of operations, in total and by outcome, under their names in a checker's statistics."""
+        types, failed = Counter(map(attrgetter("type"), self.operations)), len(self.failed)
+        return {
+            "operations": len(self.operations) + failed,
+            "ok": types["ok"],
+            "crashed": types["info"],
+            "failed": failed,
+        }
 
 
 def pair_events(  # noqa: C901 (a hot loop, which avoids function calls for each event)

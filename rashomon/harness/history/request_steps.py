@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from rashomon.faults.cluster import CLIENT, Link
 from rashomon.faults.services import SERVICE_PREFIX
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.events import HARNESS, NEMESIS, Event, harness_event
 
 _WATCHED = "watched request"
 _STEP = "request step"
@@ -70,13 +70,12 @@ class TriedStep(NamedTuple):
 
     def as_event(self) -> Event:
         fields = {name: getattr(self, name) for name in _STEP_FIELDS}
-        return {"type": "info", "process": HARNESS, "f": _STEP, "value": self.description, **fields}
+        return harness_event(_STEP, self.description, **fields)
 
 
 def watched_request(exchanges: Sequence[Exchange]) -> Event:
     """Return the event that records the exchanges of an undisturbed request."""
-    event = {"type": "info", "process": HARNESS, "f": _WATCHED, "value": describe_request(exchanges)}
-    return {**event, "exchanges": [list(exchange) for exchange in exchanges]}
+    return harness_event(_WATCHED, describe_request(exchanges), exchanges=list(map(list, exchanges)))
 
 
 def describe_request(exchanges: Sequence[Exchange]) -> str:

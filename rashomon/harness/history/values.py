@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import math
 import re
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from operator import index
 from typing import Any
 
@@ -83,6 +83,12 @@ def canonical(value: Any) -> Hashable:
     if kind is dict:
         return ("object", frozenset((name, canonical(part)) for name, part in value.items()))
     raise TypeError(f"{value!r} is not a JSON value")
+
+
+def first_difference(first: Sequence[object], second: Sequence[object]) -> int | None:
+    """Return the first position at which two lists have different values, or None if one is a prefix of the other."""
+    pairs = zip(first, second, strict=False)
+    return next((position for position, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
 
 
 def json_value(value: Any) -> Any:

@@ -29,7 +29,7 @@ from rashomon.harness.checkers.run.lost_operations import (
 from rashomon.harness.checkers.text.describe import called, round_times, seen, who
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, in_call_order
 from rashomon.harness.history.validate import validate
 from rashomon.harness.history.values import single_line
 from rashomon.harness.yaml_document import problem_error
@@ -227,7 +227,7 @@ def _finding(write: MissingWrite, history: Sequence[Event]) -> Finding:
         transactions, omission = transactions[:2], replace(omission, final_read=reads[-1].transaction.index)
     shown = [
         {**transaction.as_json(), "name": names[transaction], "before": [], "place": round_times(location(transaction))}
-        for transaction in sorted(transactions, key=lambda transaction: transaction.began)
+        for transaction in in_call_order(transactions)
     ]
     end = max(operation["return"] for operation in shown)
     return Finding(Isolation.name, "lost write", sentence, None, shown, end, omission=omission)

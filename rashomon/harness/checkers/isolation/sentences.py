@@ -20,7 +20,7 @@ from rashomon.harness.checkers.isolation.transactions import (
 )
 from rashomon.harness.checkers.text.describe import seen as show_read
 from rashomon.harness.checkers.text.initial_value_hint import initial_value_hint
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import first_difference, show
 from rashomon.harness.text import join_names
 
 _CONTRADICTIONS: Final[dict[Contradiction, tuple[str, ...]]] = {
@@ -232,12 +232,15 @@ def _reason(history: TransactionHistory, edge: CycleEdge, source: str, target: s
     return f"{target} wrote {written} to {key} after {source} wrote {_last_write(history, edge)}"
 
 
+def _source_steps(history: TransactionHistory, edge: CycleEdge) -> list[int]:
+    """Return the steps in which the source of an edge accessed the edge's key."""
+    return [step for step in history.steps_of(edge.source) if history.step_key[step] == history.step_key[edge.step]]
+
+
 def _write_seen_overwritten(history: TransactionHistory, edge: CycleEdge) -> str | None:
     """Format the value that the source of a ww edge wrote before it read the target's value, or return None if it did not."""
     own = None
-    for step in history.steps_of(edge.source):
-        if history.step_key[step] != history.step_key[edge.step]:
-            continue
+    for step in _source_steps(history, edge):
         if history.step_kind[step] == WRITE:
             own = show(history.as_written(step)[2])
         elif (
@@ -258,19 +261,11 @@ def _is_lost(history: TransactionHistory, edge: CycleEdge) -> bool:
 
 def _read(history: TransactionHistory, edge: CycleEdge) -> str:
     """Format the value that the source transaction of an edge read from the edge's key."""
-    key = history.step_key[edge.step]
-    return show(
-        next(history.as_written(step)[2] for step in history.steps_of(edge.source) if history.step_key[step] == key)
-    )
+    return show(history.as_written(_source_steps(history, edge)[0])[2])
 
 
 def _last_write(history: TransactionHistory, edge: CycleEdge) -> str:
-    key = history.step_key[edge.step]
-    steps = [
-        step
-        for step in history.steps_of(edge.source)
-        if history.step_kind[step] in (APPEND, WRITE) and history.step_key[step] == key
-    ]
+    steps = [step for step in _source_steps(history, edge) if history.step_kind[step] in (APPEND, WRITE)]
     return show(history.as_written(steps[-1])[2])
 
 
@@ -306,8 +301,7 @@ def explain_contradiction(
 
 def _where_they_differ(first_list: Sequence[Any], second_list: Sequence[Any]) -> tuple[str, str]:
     """Format two lists, showing only the first element at which they differ and its neighbors."""
-    pairs = zip(map(canonical, first_list), map(canonical, second_list), strict=False)
-    index = next((index for index, (left, right) in enumerate(pairs) if left != right), 0)
+    index = first_difference(first_list, second_list) or 0
     first, end = max(0, index - 1), index + 2
 
     def show_part(values: Sequence[Any]) -> str:

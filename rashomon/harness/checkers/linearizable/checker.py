@@ -7,10 +7,9 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
-from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits
+from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits, rejection
 from rashomon.harness.checkers.limits import Budget, Stopped, max_operations
 from rashomon.harness.checkers.linearizable.scheduler import (
     KeyPartition,
@@ -22,7 +21,7 @@ from rashomon.harness.checkers.linearizable.scheduler import (
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
 from rashomon.harness.checkers.models.traits import traits_of
-from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation, sort_findings
+from rashomon.harness.checkers.result import CheckResult, Finding, sort_findings
 from rashomon.harness.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events, were_cut_short
 from rashomon.harness.checkers.text.describe import called, span, what
 from rashomon.harness.history.events import BadHistory, Event
@@ -71,8 +70,8 @@ class Linearizable(Checker):
         seconds_used = 0.0
         try:
             for record in pair_events_in_parts(history, options.model.partition, max_operations(limits)):
-                if (rejection := self._rejection(record, options.model)) is not None:
-                    return rejection
+                if (rejected := rejection(self.name, record, options.model)) is not None:
+                    return rejected
                 began = time.monotonic()
                 parts.append(self._check_part(record, options.model, budget.remaining(seconds_used), history))
                 seconds_used += time.monotonic() - began
@@ -83,8 +82,8 @@ class Linearizable(Checker):
 
     def check_record(self, record: PairedOperations, model: Model, limits: Limits) -> CheckResult:
         """Check paired operations, after verifying that the model supports all of them."""
-        rejection = self._rejection(record, model)
-        return self.check_validated_record(record, model, limits) if rejection is None else rejection
+        rejected = rejection(self.name, record, model)
+        return self.check_validated_record(record, model, limits) if rejected is None else rejected
 
     def check_validated_record(self, record: PairedOperations, model: Model, limits: Limits) -> CheckResult:
         """Check paired operations that the caller has already validated with `model.problem`."""
@@ -147,15 +146,6 @@ class Linearizable(Checker):
             if missing:
                 sentence, linearization = f"{sentence}; the linearization could not be computed: {missing}", None
         return CheckResult(self.name, "valid", sentence, statistics=statistics, linearization=linearization)
-
-    def _rejection(self, record: PairedOperations, model: Model) -> CheckResult | None:
-        """Return an `unknown` result if an operation is malformed for the model, and None otherwise."""
-        for operation in record.operations:
-            problem = model.problem(operation)
-            if problem is not None:
-                sentence = f"the operation at event {operation.index} cannot be checked: {problem}"
-                return CheckResult(self.name, "unknown", sentence, rejected=RejectedOperation(operation.f, problem))
-        return None
 
     def _unknown(self, sentence: str) -> CheckResult:
         return CheckResult(self.name, "unknown", sentence)
@@ -326,13 +316,9 @@ def _statistics(partitions: Sequence[KeyPartition], record: PairedOperations) ->
     concurrency = [(max_concurrency(partition.operations), partition.key) for partition in partitions]
     max_pending, max_pending_key = max(concurrency, default=(0, None))
     undecided = [partition for partition in partitions if partition.result is None]
-    types = Counter(map(attrgetter("type"), record.operations))
     return {
         "keys": len(partitions),
-        "operations": len(record.operations) + len(record.failed),
-        "ok": types["ok"],
-        "crashed": types["info"],
-        "failed": len(record.failed),
+        **record.counts(),
         "algorithms": dict(algorithms),
         "undecided_keys": [partition.key for partition in undecided],
         "undecided": [_undecided_statistics(partition) for partition in undecided[:_MAX_UNDECIDED_IN_STATISTICS]],
@@ -349,7 +335,7 @@ def _undecided_statistics(partition: KeyPartition) -> dict[str, Any]:
     current = progress.current_operation
     return {
         "key": partition.key,
-        "limit": partition.stopped.limit if partition.stopped is not None else None,
+        "limit": partition.limit_reached,
         "window": None if current is None else list(_search_window(partition, current)),
         "open": progress.open_now,
         "crashed": progress.crashed_now,

@@ -28,7 +28,7 @@ from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
 from rashomon.harness.history.gc_pause import garbage_collection_paused
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 
 _OPERATIONS_PER_BUDGET_CHECK = 256
 
@@ -117,12 +117,12 @@ def _check_real_time_order(order: Sequence[HistoryOperation]) -> str | None:
     """
     earliest: HistoryOperation | None = None
     for operation in reversed(order):
-        if earliest is not None and earliest.ended is not None and earliest.ended < operation.began:
+        if earliest is not None and precedes(earliest, operation):
             return (
                 f"the {operation.f} of event {operation.index} comes before the {earliest.f} of event {earliest.index}, "
                 f"although the latter returned before the former was called"
             )
-        if operation.ended is not None and (earliest is None or operation.ended < (earliest.ended or 0)):
+        if end_of(operation) < end_of(earliest):
             earliest = operation
     return None
 

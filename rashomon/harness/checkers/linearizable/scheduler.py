@@ -53,6 +53,11 @@ class KeyPartition:
     def is_violated(self) -> bool:
         return self.result is not None and not self.result.linearizable
 
+    @property
+    def limit_reached(self) -> str | None:
+        """The limit that has stopped the search, such as `time`, or None."""
+        return None if self.stopped is None else self.stopped.limit
+
 
 def split_by_key(record: PairedOperations, model: Model) -> list[KeyPartition]:
     """Split the operations by `model.partition`. The partitions are ordered by their first operation."""
@@ -189,7 +194,7 @@ def _search_briefly(
             break
         budget.limit_seconds(min(left, _FIRST_SEARCH_OF_KEY_SECONDS))
         _search(partition, model, budget, reporter)
-        if partition.stopped is not None and partition.stopped.limit == "time":
+        if partition.limit_reached == "time":
             partition.stopped = None
     return _undecided(partitions)
 
@@ -199,9 +204,7 @@ def _search_here(partitions: Sequence[KeyPartition], model: Model, budget: Budge
         for index, partition in enumerate(partitions):
             budget.limit_seconds(max(0.0, budget.seconds_left / (len(partitions) - index)))
             _search(partition, model, budget, reporter)
-        out_of_time = [
-            partition for partition in partitions if partition.stopped is not None and partition.stopped.limit == "time"
-        ]
+        out_of_time = [partition for partition in partitions if partition.limit_reached == "time"]
         # The last partition had all the remaining time, so retry only if some of it is left.
         partitions = out_of_time if budget.seconds_left > 0 else []
         for partition in partitions:
@@ -252,17 +255,9 @@ def _search_in_processes(
                 return
             if time.monotonic() >= deadline:
                 return
-            out_of_time = [
-                partition
-                for partition in partitions
-                if partition.stopped is not None and partition.stopped.limit == "time"
-            ]
+            out_of_time = [partition for partition in partitions if partition.limit_reached == "time"]
             if min(jobs, len(partitions)) > 1:  # otherwise the key already had the whole memory limit
-                out_of_memory += [
-                    partition
-                    for partition in partitions
-                    if partition.stopped is not None and partition.stopped.limit == "memory"
-                ]
+                out_of_memory += [partition for partition in partitions if partition.limit_reached == "memory"]
             partitions = out_of_time
             if not out_of_time:
                 partitions, out_of_memory, jobs = out_of_memory, [], 1

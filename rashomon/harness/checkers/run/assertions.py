@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import HARNESS, Event, recorded_by_harness
 from rashomon.harness.text import counted
 
 FAILED_ASSERTION = "failed assertion"
@@ -31,11 +31,7 @@ class Assertions(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if not options.assertions:
             return CheckResult(self.name, "unknown", "the system has no `assertions`: add some, or remove this checker")
-        recorded = {
-            event.get(_ASSERTION): event
-            for event in history
-            if event.get("process") == HARNESS and event.get("f") == _ASSERTION
-        }
+        recorded = {event.get(_ASSERTION): event for event in recorded_by_harness(history, _ASSERTION)}
         findings, doubts = list[Finding](), list[str]()
         for name in options.assertions:
             if (event := recorded.get(name)) is None:
@@ -56,7 +52,7 @@ class Assertions(Checker):
 
 def failed_assertions(history: Sequence[Event]) -> list[str]:
     """Return the names of the assertions that failed in a run."""
-    events = (event for event in history if event.get("process") == HARNESS and event.get("f") == _ASSERTION)
+    events = recorded_by_harness(history, _ASSERTION)
     return [event[_ASSERTION] for event in events if event.get("verdict") == "violation"]
 
 

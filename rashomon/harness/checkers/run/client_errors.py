@@ -65,7 +65,14 @@ from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors,
 from rashomon.harness.checkers.run.liveness import PROGRESS, STALLED
 from rashomon.harness.checkers.run.unusable_operations import find_unusable_operation
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, WORK_OVER, Event
+from rashomon.harness.history.events import (
+    HARNESS,
+    NEMESIS,
+    RESOURCE,
+    WORK_OVER,
+    Event,
+    recorded_by_harness,
+)
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operation_errors import DESCRIPTION, OperationError, is_connect_failure
 from rashomon.harness.text import counted
@@ -245,7 +252,7 @@ def _describe_overload(errors: Sequence[ErrorCount]) -> str | None:
 
 def _doubt_about_stall(history: Sequence[Event], recovery_seconds: float | None) -> str | None:
     """Return a message if a client bug could explain why the run stalled after healing, and None otherwise."""
-    stall = next((event for event in history if event.get("process") == HARNESS and event.get("f") == STALLED), None)
+    stall = next(recorded_by_harness(history, STALLED), None)
     if stall is None or stall.get("doubt"):
         return None
     errors = count_errors(_operations_while_recovering(history, recovery_seconds))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import Event, harness_event
 
 REQUESTS = "requests"
 SHARED_STATE = "shared state"
@@ -24,7 +24,7 @@ def requests_sent(max_requests_by_replica: Mapping[str, int]) -> Event:
     """Return an event with an upper bound on the number of requests that clients sent to each replica."""
     numbers = ", ".join(f"{count:,} to {replica}" for replica, count in max_requests_by_replica.items())
     text = f"upper bound on the number of requests that clients sent: {numbers}"
-    return {"type": "info", "process": HARNESS, "f": REQUESTS, "value": text, "requests": dict(max_requests_by_replica)}
+    return harness_event(REQUESTS, text, requests=dict(max_requests_by_replica))
 
 
 def shared_state(names: Sequence[str]) -> Event:
@@ -32,14 +32,13 @@ def shared_state(names: Sequence[str]) -> Event:
     operations.
     """
     text = f"all clients share {' and '.join(names)}"
-    return {"type": "info", "process": HARNESS, "f": SHARED_STATE, "value": text, "names": list(names)}
+    return harness_event(SHARED_STATE, text, names=list(names))
 
 
 def contacted_replicas(f: str, meant_for: str, replicas: Sequence[str]) -> Event:
     """Return an event that lists the replicas that received `f` operations meant for the single replica `meant_for`."""
     text = f"{f} operations meant for {meant_for} were sent to {', '.join(replicas)}"
-    event: Event = {"type": "info", "process": HARNESS, "f": CONTACTED_REPLICAS, "value": text}
-    return {**event, "meant_for": meant_for, "replicas": list(replicas)}
+    return harness_event(CONTACTED_REPLICAS, text, meant_for=meant_for, replicas=list(replicas))
 
 
 def repeated_reads(f: str, without: int, found: int) -> Event:
@@ -49,15 +48,15 @@ def repeated_reads(f: str, without: int, found: int) -> Event:
     it finds one.
     """
     text = f"a {f} that finds nothing sends {without} requests instead of {found}"
-    return {"type": "info", "process": HARNESS, "f": REPEATED_READS, "value": text}
+    return harness_event(REPEATED_READS, text)
 
 
 def found_apart(writer: str, reader: str, seconds: float) -> Event:
     """Return an event that says that a value written through one replica could not be read through another replica."""
     text = f"a value written through {writer} could not be read through {reader} within {seconds:g} s"
-    return {"type": "info", "process": HARNESS, "f": FOUND_APART, "value": text}
+    return harness_event(FOUND_APART, text)
 
 
 def misunderstanding(text: str) -> Event:
     """Return an event that says which response the client misunderstands, and how to fix that."""
-    return {"type": "info", "process": HARNESS, "f": MISUNDERSTANDING, "value": text}
+    return harness_event(MISUNDERSTANDING, text)

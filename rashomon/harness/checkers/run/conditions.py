@@ -39,7 +39,7 @@ from rashomon.harness.checkers.run.operation_evidence import (
 )
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.history.ballast import BallastRecord, vanished_keys
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import HARNESS, Event, recorded_by_harness
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted
@@ -179,8 +179,7 @@ class Conditions(Checker):
 
 def recorded_conditions(history: Sequence[Event]) -> dict[str, Event]:
     """Return the `condition_event` of each condition that a run has recorded."""
-    events = (event for event in history if event.get("process") == HARNESS and event.get("f") == _CONDITION)
-    return {event["condition"]: event for event in events}
+    return {event["condition"]: event for event in recorded_by_harness(history, _CONDITION)}
 
 
 def interference_result(history: Sequence[Event], condition: str) -> CheckResult | None:

@@ -22,7 +22,7 @@ from typing import Any
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Verdict
 from rashomon.harness.checkers.run.conditions import TEST_SOUND
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import HARNESS, Event, harness_event
 from rashomon.harness.history.faults import Proof, RecordedInjection, find_injections
 from rashomon.harness.text import list_first
 
@@ -115,7 +115,7 @@ def untracked_files(injections: Sequence[RecordedInjection]) -> list[str]:
 
 def never_triggered(sentence: str) -> Event:
     """Return an event that records that a fault was never injected because its trigger event did not occur."""
-    return {"type": "info", "process": HARNESS, "f": "note", "value": sentence, "never_triggered": True}
+    return harness_event("note", sentence, never_triggered=True)
 
 
 def describe_failed_healings(injections: Sequence[RecordedInjection]) -> str:

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import Event, recorded_by_harness
 
 BROKEN_INVARIANT = "broken"
 INVARIANTS_KEPT = "invariants"
@@ -38,12 +38,12 @@ class ReportedViolations(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         findings = [
             Finding(self.name, str(event["invariant"]), _describe(event), prefix_end=_time_ns(event))
-            for event in _reports(history, BROKEN_INVARIANT)
+            for event in recorded_by_harness(history, BROKEN_INVARIANT)
         ]
         if findings:
             count = "one invariant was violated" if len(findings) == 1 else f"{len(findings)} invariants were violated"
             return CheckResult(self.name, "violation", f"{count}: {first_line(findings[0].sentence)}", findings)
-        if kept := _reports(history, INVARIANTS_KEPT):
+        if kept := list(recorded_by_harness(history, INVARIANTS_KEPT)):
             return CheckResult(self.name, "valid", str(kept[-1]["value"]))
         sentence = (
             "invariants are checked only in runs that are simulated or use local processes, and that run to the end"
@@ -63,7 +63,3 @@ def _describe(event: Event) -> str:
 def _time_ns(event: Event) -> int:
     """Return when a violation occurred. In a real cluster, its event is recorded later, at the end of the history."""
     return int(event["at"] if "at" in event else event["time"])
-
-
-def _reports(history: Sequence[Event], f: str) -> list[Event]:
-    return [event for event in history if event.get("process") == HARNESS and event.get("f") == f]

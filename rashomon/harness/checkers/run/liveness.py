@@ -41,7 +41,7 @@ from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Finding, ReplicaExit
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.events import HARNESS, NEMESIS, Event, harness_event, recorded_by_harness
 from rashomon.harness.text import capitalize
 
 DIED = "died"
@@ -109,10 +109,7 @@ def destroys_data(event: Event) -> bool:
 
 def silent_replicas(history: Sequence[Event]) -> list[str]:
     """Return the replicas that served no operation after healing. A run records this near the end of its history."""
-    events = history[-_LAST_EVENTS:]
-    return next(
-        (list(event["replicas"]) for event in events if (event.get("process"), event.get("f")) == (HARNESS, SILENT)), []
-    )
+    return next((list(event["replicas"]) for event in recorded_by_harness(history[-_LAST_EVENTS:], SILENT)), [])
 
 
 def _with_logs(history: Sequence[Event]) -> list[Event]:
@@ -130,7 +127,7 @@ def _with_logs(history: Sequence[Event]) -> list[Event]:
 
 def observation(f: str, text: str, replicas: Sequence[str] = (), doubt: str | None = None) -> Event:
     """Return a history event that records an observation about replicas, such as a crash or a stall."""
-    event = {"type": "info", "process": HARNESS, "f": f, "value": text, "replicas": list(replicas)}
+    event = harness_event(f, text, replicas=list(replicas))
     return event if doubt is None else {**event, "doubt": doubt}
 
 

@@ -10,9 +10,9 @@ from collections.abc import Callable, Hashable, Iterable
 
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS, FinishedKey, LossCount
-from rashomon.harness.checkers.written_values import NO_VALUE, canonical_seen, canonical_written
+from rashomon.harness.checkers.written_values import canonical_written, first_sightings
 from rashomon.harness.history.functions import DELETE, RETURNS_VALUE
-from rashomon.harness.history.operations import NEVER, HistoryOperation, calls_of, end_of, grouped, successes_of
+from rashomon.harness.history.operations import HistoryOperation, calls_of, end_of, grouped, successes_of
 from rashomon.harness.history.values import canonical
 
 
@@ -91,10 +91,7 @@ def in_registers(history: FinishedKey, model: Model) -> LossCount:
     writers = grouped(
         history.changes, lambda change: model.initial() if change.f == DELETE else canonical_written(change)
     )
-    seen_by: dict[Hashable, float] = {}
-    for operation in history.operations:
-        if (value := canonical_seen(operation)) is not NO_VALUE:
-            seen_by[value] = min(seen_by.get(value, NEVER), end_of(operation))
+    seen_by = first_sightings(history.operations)
     cutoff = -1.0
     """The event position by which the values returned by the final reads had certainly been written."""
     for value in {canonical(read.result) for read in history.reads}:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from rashomon.harness.checkers.run.downtime import Span, clip, covered, merge
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import Event, harness_event
 
 DELAYED = "delayed"
 _FREEZE_NS = 500_000_000
@@ -25,7 +25,7 @@ _AFTERMATH_NS = 2_000_000_000
 def delays_event(spans: Sequence[Span]) -> Event:
     """Return the event that records periods in which the harness was ready to run but did not."""
     text = f"the harness was delayed for {sum(end - begin for begin, end in spans) / 1e9:.3f} s"
-    return {"type": "info", "process": HARNESS, "f": DELAYED, "value": text, "spans": [list(span) for span in spans]}
+    return harness_event(DELAYED, text, spans=[list(span) for span in spans])
 
 
 class MachineDelays:

@@ -19,7 +19,15 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import fact, failed_write_seen, format_finding
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events_in_parts, precedes
+from rashomon.harness.history.operations import (
+    HistoryOperation,
+    PairedOperations,
+    calls_of,
+    in_call_order,
+    pair_events_in_parts,
+    precedes,
+    successes_of,
+)
 from rashomon.harness.history.values import canonical
 
 MAX_FINDINGS = 20
@@ -38,13 +46,13 @@ class KeyHistory:
 
     def ok(self, f: str) -> list[HistoryOperation]:
         """Return the acknowledged operations of the function `f`."""
-        return [operation for operation in self.operations if operation.f == f and operation.type == "ok"]
+        return successes_of(self.operations, f)
 
     def possible(self, f: str) -> list[HistoryOperation]:
         """Return the operations of the function `f` that took effect or may have: the acknowledged and the
         indeterminate ones.
         """
-        return [operation for operation in self.operations if operation.f == f]
+        return calls_of(self.operations, f)
 
 
 class SinglePassChecker(Checker):
@@ -118,7 +126,7 @@ class SinglePassChecker(Checker):
         """
         if len(self.findings) >= MAX_FINDINGS and any(finding.anomaly == anomaly for finding in self.findings):
             return
-        in_order = sorted(proof[:_MAX_SHOWN], key=lambda operation: operation.began)
+        in_order = in_call_order(proof[:_MAX_SHOWN])
         end = max((operation.return_ns for operation in in_order if operation.return_ns is not None), default=None)
         operations = [operation.as_json() for operation in in_order]
         is_complete = len(proof) <= _MAX_SHOWN

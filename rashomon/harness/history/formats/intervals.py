@@ -13,7 +13,10 @@ from rashomon.harness.history.operations import (
     AnonymousProcess,
     HistoryOperation,
     PairedOperations,
+    in_call_order,
     set_positions_by_time,
+    successes_of,
+    without_failed,
 )
 
 
@@ -51,14 +54,11 @@ def record_from_intervals(operations: list[HistoryOperation], line_of: Callable[
                 "pending operation",
             )
         last[operation.process] = operation
-    ordered = set_positions_by_time(ordered)
-    return PairedOperations(
-        [operation for operation in ordered if operation.type != "fail"],
-        [operation for operation in ordered if operation.type == "fail"],
-        has_processes=not any(
-            operation.type == "ok" and isinstance(operation.process, AnonymousProcess) for operation in ordered
-        ),
+    record = without_failed(set_positions_by_time(ordered))
+    record.has_processes = not any(
+        isinstance(operation.process, AnonymousProcess) for operation in successes_of(ordered)
     )
+    return record
 
 
 def events_of(record: PairedOperations) -> list[Event]:
@@ -66,7 +66,7 @@ def events_of(record: PairedOperations) -> list[Event]:
 
     An operation that never returned gets an `info` event just before the next operation of its process, or at the end.
     """
-    operations = sorted(record.with_failed(), key=lambda operation: operation.began)
+    operations = in_call_order(record.with_failed())
     end = max((operation.return_ns or operation.call_ns for operation in operations), default=0)
     next_call: dict[int | str, tuple[float, int]] = {}
     """The position and time of each process's next invocation."""

@@ -34,9 +34,8 @@ def with_proved_losses(
     """Return the findings of one partition. `loss` is what its final reads lack, which begin at the position `final_reads`."""
     finals = [
         operation
-        for operation in operations
-        if operation.began > final_reads and operation.type == "ok"
-        if operation.f in TAKES_ELEMENT or model.pure(operation)
+        for operation in successes_of(operations)
+        if operation.began > final_reads and (operation.f in TAKES_ELEMENT or model.pure(operation))
     ]
     findings = [_with_final_read(finding, finals) if finding.anomaly in LOSSES else finding for finding in findings]
     stale_reads = [finding for finding in findings if finding.anomaly == "stale read"]

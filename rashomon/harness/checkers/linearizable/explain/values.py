@@ -33,12 +33,6 @@ def values_read(operation: HistoryOperation) -> list[Any]:
     return [entry[0] for entry in values] if operation.f == "list" else list(values)
 
 
-def first_difference(first: Sequence[object], second: Sequence[object]) -> int | None:
-    """Return the first position at which two reads have different values, or None if one is a prefix of the other."""
-    pairs = zip(first, second, strict=False)
-    return next((position for position, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
-
-
 def values_of(operations: Sequence[HistoryOperation], model: Model) -> list[Hashable] | None:
     """Return all values, ordered by when they were last written or observed. Returns None if the model is not a container."""
     explainer = explainer_of(model)

@@ -148,7 +148,7 @@ def _wrong_token(violation: Violation) -> Explanation | None:
         for late, early in permutations(reversed(with_tokens), 2)
         if early.result >= late.result
     )
-    explanation = next((candidate for candidate in explanations if candidate is not None), None)
+    explanation = next(filter(None, explanations), None)
     if explanation is None:
         return None
     without_tokens = [

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -38,8 +37,7 @@ class _Claims:
         self._latest = SuffixMinimum(end_by_acquire, lambda claim: -self._until(claim), lambda claim: -claim.began)
 
     def _until(self, acquire: HistoryOperation) -> float:
-        ending = self._end_by_acquire[acquire]
-        return math.inf if ending is None else end_of(ending)
+        return end_of(self._end_by_acquire[acquire])
 
     def any_during(self, operation: HistoryOperation) -> bool:
         acquire = self._earliest.after(operation.began, other_than=operation)

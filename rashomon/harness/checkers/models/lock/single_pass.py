@@ -16,7 +16,7 @@ from rashomon.harness.checkers.rule_checker import check_run_by_rules
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.checkers.text.describe import REENTRANT_LOCK, called, returned, via, who
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes, unrejected
 from rashomon.harness.history.values import canonical
 
 
@@ -80,16 +80,14 @@ class LockChecker(SinglePassChecker):
         return f"{self.statistics['acquired']} acquisitions: {outcome}"
 
     def check_key(self, history: KeyHistory) -> None:
-        acquires = [acquire for acquire in history.ok("acquire") if acquire.result is not False]
+        acquires = unrejected(history.ok("acquire"), "acquire")
         self.count("acquired", len(acquires))
         self.count("refused", len(history.ok("acquire")) - len(acquires))
         self._find_two_holders(history, acquires)
         self._check_tokens(history, acquires)
 
     def _find_two_holders(self, history: KeyHistory, acquires: list[HistoryOperation]) -> None:
-        releases = [
-            release for release in history.possible("release") if release.result is not False or release.type == "info"
-        ]
+        releases = unrejected(history.operations, "release")
         intervals = [_HeldInterval(acquire, _first_release(acquire, releases)) for acquire in acquires]
         intervals = [held for held in intervals if held.begin < held.end]
         for acquire, release in intervals:
@@ -123,12 +121,12 @@ class LockChecker(SinglePassChecker):
 
     def _check_tokens(self, history: KeyHistory, acquires: list[HistoryOperation]) -> None:
         with_token = [acquire for acquire in acquires if is_number(acquire.result)]
-        by_return = sorted(with_token, key=lambda acquire: acquire.ended or 0)
+        by_return = sorted(with_token, key=end_of)
         greatest: HistoryOperation | None = None
         """The acquire with the greatest token among the acquires that returned before the current `acquire` was invoked."""
         index = 0
         for acquire in with_token:
-            while index < len(by_return) and (by_return[index].ended or 0) < acquire.began:
+            while index < len(by_return) and precedes(by_return[index], acquire):
                 earlier = by_return[index]
                 greatest = earlier if greatest is None or earlier.result > greatest.result else greatest
                 index += 1
@@ -154,11 +152,9 @@ def _first_release(acquire: HistoryOperation, releases: list[HistoryOperation]) 
     """
     owner = canonical(acquire.value)
     for release in releases:
-        can_free = release.value is None or owner is None or canonical(release.value) == owner
-        if can_free and release.began > (acquire.ended or 0):
-            return release
         # A release that is concurrent with the acquire may take effect right after it.
-        was_pending = release.ended is None or release.ended > acquire.began
-        if can_free and was_pending and release.began < (acquire.ended or 0):
+        if not precedes(release, acquire) and (
+            release.value is None or owner is None or canonical(release.value) == owner
+        ):
             return release
     return None

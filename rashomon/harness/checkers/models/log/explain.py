@@ -15,7 +15,6 @@ from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import has_newer_value, lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_element
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
-from rashomon.harness.checkers.linearizable.explain.values import first_difference
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import (
     acknowledged,
@@ -28,7 +27,7 @@ from rashomon.harness.checkers.models.shared.wording import (
 )
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.history.operations import HistoryOperation, calls_of, end_of, precedes, successes_of
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical, first_difference, show
 
 _MAX_LISTED = 4
 

@@ -12,12 +12,12 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
     explain_unwritten_value,
 )
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
-from rashomon.harness.checkers.linearizable.explain.values import first_difference, values_read
+from rashomon.harness.checkers.linearizable.explain.values import values_read
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding, in_order, invoked
 from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.history.operations import HistoryOperation, begin_of, calls_of, precedes, successes_of, with_value
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical, first_difference, show
 
 
 class MailboxExplainer(ModelExplainer[Model]):

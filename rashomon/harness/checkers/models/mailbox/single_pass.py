@@ -10,7 +10,7 @@ from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 
@@ -82,9 +82,7 @@ class MailboxChecker(SinglePassChecker):
             missing = next(without, None)
             if missing is None:
                 continue
-            shown_later = any(
-                message in messages and (listing.ended or 0) > missing.began for listing, messages in listings
-            )
+            shown_later = any(message in messages and end_of(listing) > missing.began for listing, messages in listings)
             self.count("late_mail" if shown_later else "lost_mail")
             sentence = format_finding(
                 "A message was missing from the mailbox.",
@@ -97,14 +95,12 @@ class MailboxChecker(SinglePassChecker):
     def _find_false_marks(
         self, history: KeyHistory, marks: Sequence[HistoryOperation], listings: Sequence[_Listing]
     ) -> None:
-        first_mark: dict[Hashable, int] = {}
-        for mark in marks:  # in order of invocation
-            first_mark.setdefault(canonical(mark.value), mark.began)
+        first_mark = {canonical(mark.value): mark.began for mark in reversed(marks)}
         reported: set[Hashable] = set()
         for listing, _ in listings:
             for message, marked in listing.result:
                 name = canonical(message)
-                too_early = marked and first_mark.get(name, float("inf")) > (listing.ended or 0)
+                too_early = marked and first_mark.get(name, float("inf")) > end_of(listing)
                 if too_early and name not in reported:
                     reported.add(name)
                     self.count("from_nowhere")

@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.models.shared.emptiness import suffix_minima
 from rashomon.harness.checkers.models.shared.wording import (
     acknowledged,
     action,
@@ -17,7 +18,7 @@ from rashomon.harness.checkers.models.shared.wording import (
 from rashomon.harness.checkers.result import CheckResult, Omission
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, begin_of, end_of, grouped, precedes
 from rashomon.harness.history.values import canonical, show
 
 _Enqueues = dict[Hashable, list[HistoryOperation]]
@@ -72,9 +73,7 @@ class QueueChecker(SinglePassChecker):
 
     def check_key(self, history: KeyHistory) -> None:
         dequeues = [dequeue for dequeue in history.ok("dequeue") if dequeue.result is not None]
-        enqueues: _Enqueues = {}
-        for enqueue in history.possible("enqueue"):
-            enqueues.setdefault(canonical(enqueue.value), []).append(enqueue)
+        enqueues = grouped(history.possible("enqueue"), lambda enqueue: canonical(enqueue.value))
         self.count("enqueued", len(history.ok("enqueue")))
         self.count("dequeued", len(dequeues))
         self._find_repeated(history, dequeues, enqueues)
@@ -116,14 +115,14 @@ class QueueChecker(SinglePassChecker):
         unmatched_dequeues = Counter(canonical(dequeue.result) for dequeue in dequeues)
         missing = []
         # Among equal values, the earliest enqueues count as dequeued, so the missing enqueues are the latest possible.
-        for enqueue in sorted(history.ok("enqueue"), key=lambda enqueue: enqueue.ended or 0):
+        for enqueue in sorted(history.ok("enqueue"), key=end_of):
             value = canonical(enqueue.value)
             if unmatched_dequeues[value]:
                 unmatched_dequeues[value] -= 1
             else:
                 missing.append(enqueue)
         found_empty = [dequeue for dequeue in history.ok("dequeue") if dequeue.result is None]
-        last = max(found_empty, key=lambda dequeue: dequeue.began, default=None)
+        last = max(found_empty, key=begin_of, default=None)
         if last is None:
             self.count("unaccounted", len(missing))
             return
@@ -131,7 +130,7 @@ class QueueChecker(SinglePassChecker):
         indeterminate = [
             dequeue
             for dequeue in history.possible("dequeue")
-            if dequeue.type == "info" and dequeue.began < (last.ended or 0)
+            if dequeue.type == "info" and dequeue.began < end_of(last)
         ]
         lost = max(0, len(missed) - len(indeterminate))
         self.count("lost", lost)
@@ -169,20 +168,14 @@ class QueueChecker(SinglePassChecker):
             if times[value] == 1 and len(enqueues.get(value, [])) == 1:
                 pairs.append((enqueues[value][0], dequeue))
         pairs.sort(key=lambda pair: pair[0].began)
-        # `earliest[i]` is the pair in `pairs[i:]` whose dequeue returned first.
-        earliest: list[tuple[HistoryOperation, HistoryOperation]] = []
-        for pair in reversed(pairs):
-            if not earliest or (pair[1].ended or 0) < (earliest[-1][1].ended or 0):
-                earliest.append(pair)
-            else:
-                earliest.append(earliest[-1])
-        earliest.reverse()
+        # `earliest[i]` has the pair in `pairs[i:]` whose dequeue returned first.
+        earliest = suffix_minima([(end_of(pair[1]), pair) for pair in pairs])
         calls = [enqueue.began for enqueue, _ in pairs]
         for enqueue, dequeue in pairs:
-            index = len(calls) if enqueue.ended is None else bisect_right(calls, enqueue.ended)
+            index = bisect_right(calls, end_of(enqueue))
             if index == len(calls):
                 continue
-            later_enqueue, earlier_dequeue = earliest[index]
+            _, (later_enqueue, earlier_dequeue) = earliest[index]
             if precedes(earlier_dequeue, dequeue):
                 self.count("reordered")
                 proof = [enqueue, later_enqueue, earlier_dequeue, dequeue]

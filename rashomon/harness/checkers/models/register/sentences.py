@@ -36,6 +36,7 @@ from rashomon.harness.checkers.text.describe import (
     who,
 )
 from rashomon.harness.checkers.text.initial_value_hint import initial_value_hint
+from rashomon.harness.checkers.written_values import first_sightings
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import (
     NEVER,
@@ -114,12 +115,7 @@ class _Explainer:
         """The values that were written more than once. A delete repeats the initial value."""
         if any(original(writer).f == DELETE for writer in self._writers_in_history(self.initial)):
             self.repeated.add(self.initial)
-        self.first_seen: dict[Hashable, float] = {}
-        """For each value, the earliest return of an operation that saw it."""
-        for operation in self.history:
-            if _is_observer(operation):
-                (value,) = observed_values(operation)
-                self.first_seen[value] = min(self.first_seen.get(value, NEVER), end_of(operation))
+        self.first_seen = first_sightings(self.history)
 
     def _what(self, operation: HistoryOperation) -> str:
         return what(self.original(operation))

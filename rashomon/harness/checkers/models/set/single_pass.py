@@ -14,7 +14,7 @@ from rashomon.harness.checkers.models.shared.wording import (
 )
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, begin_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 
@@ -105,7 +105,7 @@ class SetChecker(SinglePassChecker):
         if not missed_by:
             self.count("never_looked_for", not any(precedes(add, read) for read in element.found_by))
             return
-        last = max(missed_by, key=lambda read: read.began)
+        last = max(missed_by, key=begin_of)
         if any(read.ended is not None and read.ended > last.began for read in element.found_by):
             self.count("stale", len(missed_by))
             self._stale_seconds.append((last.call_ns - (add.return_ns or 0)) / 1e9)
@@ -163,5 +163,5 @@ def _elements(history: KeyHistory) -> dict[Hashable, _ElementHistory]:
         for value, element in elements.items():
             (element.found_by if value in values else element.missed_by).append(read)
     for element in elements.values():
-        element.found_by.sort(key=lambda read: read.began)
+        element.found_by.sort(key=begin_of)
     return elements

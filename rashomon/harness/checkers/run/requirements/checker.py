@@ -26,7 +26,7 @@ from rashomon.harness.checkers.run.requirements.efficiency import (
 from rashomon.harness.checkers.run.requirements.rates import assess_latency, assess_success_rate
 from rashomon.harness.checkers.run.requirements.recovery import assess_recovery
 from rashomon.harness.checkers.run.requirements.waits import assess_failover, assess_outage
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import Event, recorded_by_harness
 from rashomon.harness.spec.require import RequireSpec
 
 _ASSESS_BY_KEY = {
@@ -65,9 +65,8 @@ class Requirements(Checker):
             return CheckResult(
                 self.name, "unknown", "there is no limit: add one, as in `require: {failover_seconds: 3}`"
             )
-        for event in history:
-            if (event.get("process"), event.get("f")) == (HARNESS, SCRIPT_FAILED):
-                return CheckResult(self.name, "unknown", f"the limits cannot be verified, because {event['value']}")
+        if event := next(recorded_by_harness(history, SCRIPT_FAILED), None):
+            return CheckResult(self.name, "unknown", f"the limits cannot be verified, because {event['value']}")
         assessed = list(_assess(ObservedRun(history, options, self.options.leader_role), options.require))
         verdict = worst(assessment.verdict for _, _, assessment in assessed)
         sentences = [
