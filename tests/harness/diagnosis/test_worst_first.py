@@ -22,7 +22,7 @@ def test_the_worst_guarantee_comes_first_and_within_it_a_loss():
 
 
 def test_a_violated_invariant_keeps_its_place():
-    assert order("stale read", "invariant", "lost write") == [2, 1, 0]
+    assert order("invariant", "stale read", "lost write") == [0, 2, 1]
 
 
 def test_one_finding_for_each_kind_of_damage_precedes_the_others():
