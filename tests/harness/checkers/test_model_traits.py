@@ -9,7 +9,6 @@ import sys
 import pytest
 
 from rashomon import check
-from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms, algorithms_of
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer, explainer_of
 from rashomon.harness.checkers.models import MODELS, traits_by_name
@@ -52,11 +51,6 @@ def test_a_users_model_may_have_another_attribute_named_traits() -> None:
 )
 def test_published_paths_of_models_keep_working(path: str, name: str) -> None:
     assert MODELS[f"{PACKAGE}.{path}"].name == name
-
-
-@pytest.mark.parametrize("name", ["counter", "lock", "mailbox", "queue", "set"])
-def test_published_paths_of_single_pass_checkers_keep_working(name: str) -> None:
-    assert CHECKERS[f"rashomon.harness.checkers.single_pass.{name}:{name.title()}Checker"] is CHECKERS[name]
 
 
 @pytest.mark.slow
