@@ -15,6 +15,7 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.conditions import Circumstances, Conditions, decide
 from rashomon.harness.checkers.run.stored_outcome import reject_shortened_history, stored_circumstances
+from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.earlier_formats import translate_event
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
@@ -73,7 +74,7 @@ def check_run(
         results[0].statistics["warning"] = (
             f"run.yaml has format {format} and lacks {', '.join(missing)}: defaults were used"
         )
-    return results
+    return with_facts(results)
 
 
 def _with_circumstances(results: list[CheckResult], circumstances: Circumstances) -> list[CheckResult]:

@@ -85,6 +85,8 @@ def test_a_run_is_checked_again_replayed_and_exported(trial: Trial) -> None:
     again = {check["checker"]: check for check in json.loads(output)}
     saved = {check["checker"]: check for check in results["checks"]}
     assert code == 1
+    for finding in saved["isolation"]["findings"]:
+        del finding["diagnosis"]  # `check` only repeats the checkers
     assert again["isolation"]["findings"] == saved["isolation"]["findings"]
 
     code, output = trial.run("check", str(directory), "--model", "isolation")
