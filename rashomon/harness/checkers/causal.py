@@ -73,7 +73,14 @@ from rashomon.harness.checkers.written_values import (
 )
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, in_call_order, indexed, pair_events
+from rashomon.harness.history.operations import (
+    HistoryOperation,
+    PairedOperations,
+    in_call_order,
+    indexed,
+    last_return_ns,
+    pair_events,
+)
 from rashomon.harness.history.values import show, single_line
 
 _MINIMIZED = ("overwritten in its past", "replicas disagree", "causal cycle")
@@ -285,7 +292,7 @@ class Causal(Checker):
             self._check_graph(graph, Budget(limits))
         except Stopped as stopped:
             if not self._findings:
-                return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.hint}", statistics=statistics)
+                return CheckResult(self.name, "unknown", stopped.explanation, statistics=statistics)
         verdict: Verdict = "violation" if self._findings else "valid"
         sentence = (
             f"{self._broken} of {statistics['reads']} reads by {statistics['sessions']} processes are inconsistent"
@@ -338,7 +345,7 @@ class Causal(Checker):
             if smaller is not None:
                 self._findings.append(smaller)
                 return
-        end = max((operation.return_ns for operation in operations if operation.return_ns is not None), default=None)
+        end = last_return_ns(operations)
         as_json = [operation.as_json() for operation in operations]
         self._findings.append(Finding(self.name, anomaly, sentence, key, as_json, prefix_end=end, omission=omission))
 

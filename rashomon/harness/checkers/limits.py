@@ -39,6 +39,7 @@ class Stopped(Exception):
         self.limit = limit
         self.sentence = sentence
         self.hint = hint
+        self.explanation = f"{sentence}: {hint}"
 
     def __reduce__(self) -> tuple[type[Stopped], tuple[str, str, str]]:
         return Stopped, (self.limit, self.sentence, self.hint)

@@ -46,5 +46,5 @@ def check_by_rules(record: PairedOperations, model: RuleModel, limits: Limits) -
     try:
         result = model.check(record, Budget(limits))
     except Stopped as stopped:
-        result = CheckResult(model.name, "unknown", f"{stopped.sentence}: {stopped.hint}")
+        result = CheckResult(model.name, "unknown", stopped.explanation)
     return replace(result, statistics=counts | result.statistics)

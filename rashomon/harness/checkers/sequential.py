@@ -123,7 +123,7 @@ class Sequential(OperationsChecker):
         try:
             without_order = _find_without_order(search, completed)
         except Stopped as stopped:
-            return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.hint}", statistics=statistics)
+            return CheckResult(self.name, "unknown", stopped.explanation, statistics=statistics)
         statistics["steps"] = search.steps
         if without_order is None:
             sentence = f"all {len(completed)} operations are sequentially consistent"

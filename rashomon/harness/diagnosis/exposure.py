@@ -29,6 +29,7 @@ from rashomon.harness.diagnosis.fault_kinds import (
     kind_of_injection,
     stops_all,
 )
+from rashomon.harness.diagnosis.fault_timeline import cut_off_peers
 from rashomon.harness.diagnosis.held_rules import RULES, HeldRule
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history import counts
@@ -114,9 +115,7 @@ class Exposure:
         for fault in (
             fault for fault in self._verified if _separates_servers(fault) or kind_of_injection(fault) == RESTART
         ):
-            hit = {
-                target for target in fault.targets if not fault.links or _lacks_majority(target, members, fault.links)
-            }
+            hit = {target for target in fault.targets if not fault.links or _lacks_majority(target, members, fault)}
             if hit.issuperset(members) or (self._system.leader_role or LEADER) in map(fault.roles.get, hit):
                 hit.add(LEADER)
             hits_by_kind.setdefault(kind_of_injection(fault), set()).update(hit)
@@ -265,9 +264,8 @@ def _separates_servers(fault: RecordedInjection) -> bool:
     return recorded_fault_traits(fault.fault).outage_phrase is not None and not has_only_clients
 
 
-def _lacks_majority(replica: str, members: Sequence[str], cut_links: Sequence[str]) -> bool:
-    reached = [other for other in members if {f"{replica}->{other}", f"{other}->{replica}"}.isdisjoint(cut_links)]
-    return 2 * len(reached) <= len(members)
+def _lacks_majority(replica: str, members: Sequence[str], partition: RecordedInjection) -> bool:
+    return 2 * len(cut_off_peers(replica, partition).intersection(members)) >= len(members)
 
 
 def _restarted_by(fault: RecordedInjection) -> list[str]:

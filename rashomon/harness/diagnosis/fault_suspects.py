@@ -16,7 +16,7 @@ from rashomon.harness.diagnosis.fault_timeline import cutting_off
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import AFTEREFFECT_NS, RecordedInjection
 from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import HistoryOperation, pair_events
+from rashomon.harness.history.operations import HistoryOperation, indexed, pair_events
 
 Faults = Sequence[RecordedInjection]
 
@@ -70,7 +70,8 @@ class FaultSuspects:
         return list(filter(None, map(self._lost_change, self._losses)))
 
     def _lost_change(self, finding: Finding) -> HistoryOperation | None:
-        return self._operation_by_index.get(finding.omission.update) if finding.omission else None
+        index = finding.omission.update if finding.omission else None
+        return None if index is None else self._operation_by_index.get(index)
 
     def reads_of_change(self, finding: Finding) -> list[HistoryOperation]:
         """Return the operations that showed the change which a finding has missed, if its value identifies it."""
@@ -88,8 +89,8 @@ class FaultSuspects:
         return WrittenValues(pair_events(self._history).operations, ())
 
     @cached_property
-    def _operation_by_index(self) -> dict[int | None, HistoryOperation]:
-        return {operation.index: operation for operation in self._values.operations}
+    def _operation_by_index(self) -> dict[int, HistoryOperation]:
+        return indexed(self._values.operations)
 
 
 def _settled_ns(change: HistoryOperation) -> float:

@@ -40,7 +40,7 @@ from rashomon.faults.targets import latest_members
 from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.clusters.hosts.host import LogTimes
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.history.events import HARNESS
+from rashomon.harness.history.events import harness_event
 from rashomon.harness.history.faults import EXITED
 from rashomon.harness.systems.death import Death
 from rashomon.harness.workloads.client_process import Task, Wait
@@ -135,9 +135,7 @@ def simultaneous_leaders(samples: Iterable[Sample]) -> list[str]:
 def record_deaths(cluster: RunCluster, history: History, on_death: Callable[[], None] = lambda: None) -> None:
     for death in cluster.deaths():
         if death.by_fault:
-            history.append(
-                {"type": "info", "process": HARNESS, "f": "note", "value": death.sentence, EXITED: death.replica}
-            )
+            history.append(harness_event("note", death.sentence) | {EXITED: death.replica})
         else:
             history.append(observation(DIED, death.sentence, [death.replica], death.doubt))
             on_death()

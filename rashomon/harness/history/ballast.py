@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass
 from os.path import commonprefix
 from typing import Any, Literal
 
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.events import NEMESIS, Event, harness_event
 
 VALUE_LENGTH = 64 * 1024
 VALUES_PER_MIB = 2**20 // VALUE_LENGTH
@@ -82,7 +82,7 @@ class BallastRecord:
         }[self.end]
 
     def as_event(self) -> Event:
-        return {"type": "info", "process": HARNESS, "f": "note", "value": str(self), _FIELD: asdict(self)}
+        return harness_event("note", str(self)) | {_FIELD: asdict(self)}
 
 
 def vanished_keys(history: Iterable[Event]) -> list[str]:

@@ -19,7 +19,7 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 from msgspec import Struct
 
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import HARNESS, Event, harness_event
 from rashomon.harness.history.request_steps import Exchange, describe_step, name_of
 
 FLOWS = "flows"
@@ -357,7 +357,7 @@ def flow_event(part: FlowPlan | FlowEnd) -> Event:
     else:
         f = _ENDS
         name = "end"
-    return {"type": "info", "process": HARNESS, "f": f, "value": f"{f}: {part.flow}", name: as_json(part)}
+    return harness_event(f, f"{f}: {part.flow}") | {name: as_json(part)}
 
 
 def find_flows(history: Iterable[Event]) -> list[RecordedFlow]:

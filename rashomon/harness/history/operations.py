@@ -438,6 +438,11 @@ def grouped(
     return groups
 
 
+def last_return_ns(operations: Iterable[HistoryOperation]) -> int | None:
+    """Return when the last of the operations with a known outcome returned."""
+    return max((operation.return_ns for operation in operations if operation.return_ns is not None), default=None)
+
+
 def indexed(operations: Iterable[HistoryOperation]) -> dict[int, HistoryOperation]:
     """Return the operations by their `index`, which a translated or weakened copy shares with its original."""
     return {operation.index: operation for operation in operations}

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, field
 
 from rashomon.harness.crash_points import HeldCall
-from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.events import Event, harness_event
 
 _FIELD = "crash_points"
 
@@ -52,4 +52,4 @@ class PointCoverage:
 
     def as_event(self) -> Event:
         text = f"faults were injected at {self}" if self.seen else "no replica reached a selected crash point"
-        return {"type": "info", "process": HARNESS, "f": "note", "value": text, _FIELD: asdict(self)}
+        return harness_event("note", text) | {_FIELD: asdict(self)}

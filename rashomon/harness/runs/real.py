@@ -52,7 +52,7 @@ from rashomon.harness.extensions import (
     workload_extension,
 )
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.history.events import HARNESS, Event, HistoryWriter
+from rashomon.harness.history.events import Event, HistoryWriter, harness_event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.runs.client_probes import probe_clients
@@ -412,12 +412,12 @@ class RealRun:
         protocol = with_bugs(self.spec.system.name, self.spec.system.bugs)
         invariants = check_recorded_actions(self.spec, protocol, files, until_ns)
         for broken in invariants.violations:
-            event = {"type": "info", "process": HARNESS, "f": BROKEN_INVARIANT, "value": broken.sentence}
+            event = harness_event(BROKEN_INVARIANT, broken.sentence)
             at = max(0, broken.time_ns - history.began_ns)
             history.append({**event, "invariant": broken.invariant, "replicas": list(broken.replicas), "at": at})
         if not invariants.violations:
             kept = invariants.summary(self.spec.system.name)
-            history.append({"type": "info", "process": HARNESS, "f": INVARIANTS_KEPT, "value": kept})
+            history.append(harness_event(INVARIANTS_KEPT, kept))
 
 
 def _must_follow_leader(spec: RunSpec, system: System, cluster: RealCluster) -> bool:

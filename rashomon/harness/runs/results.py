@@ -33,7 +33,15 @@ from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarant
 from rashomon.harness.diagnosis.log_summary import new_warnings
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
-from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event, SavedHistory
+from rashomon.harness.history.events import (
+    FINAL_READS,
+    HARNESS,
+    NEMESIS,
+    WORK_OVER,
+    Event,
+    SavedHistory,
+    recorded_by_harness,
+)
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.message_counts import MessageCounts, message_counts
 from rashomon.harness.history.operations import OperationCounts, count_operations
@@ -264,9 +272,7 @@ def count_faults(injections: Iterable[RecordedInjection]) -> FaultCounts:
 
 def notes_in(events: Iterable[Event]) -> list[str]:
     """Return the notes that the harness wrote into a history, except the notes that mark the phases of the run."""
-    notes = [
-        str(event.get("value")) for event in events if event.get("process") == HARNESS and event.get("f") == "note"
-    ]
+    notes = [str(event.get("value")) for event in recorded_by_harness(events, "note")]
     return [note for note in notes if note not in (WORK_OVER, FINAL_READS)]
 
 

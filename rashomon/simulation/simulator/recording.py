@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.checkers.run.liveness import observation
-from rashomon.harness.history.events import HARNESS, Event, HistoryWriter
+from rashomon.harness.history.events import Event, HistoryWriter, harness_event
 from rashomon.simulation.simulator.world import BaseWorld
 
 _encode = json.JSONEncoder(separators=(",", ":")).encode
@@ -34,7 +34,7 @@ class InMemoryHistory:
         return stamped
 
     def note(self, text: str) -> Event:
-        return self.append({"type": "info", "process": HARNESS, "f": "note", "value": text})
+        return self.append(harness_event("note", text))
 
     def recorded(self) -> list[Event]:
         return self.events

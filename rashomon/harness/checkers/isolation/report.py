@@ -96,7 +96,7 @@ def check_transactions(
     except BadHistory as error:
         raise BadInput(f"the history cannot be checked: {error}") from error
     except Stopped as stopped:
-        return CheckResult(NAME, "unknown", f"{stopped.sentence}: {stopped.hint}", statistics=statistics)
+        return CheckResult(NAME, "unknown", stopped.explanation, statistics=statistics)
     result = CheckResult(NAME, "valid", "no transaction succeeded", [], statistics)
     if counts["ok"]:
         result = _IsolationCheck(checker, budget, required, statistics, is_run).result()
@@ -177,7 +177,7 @@ class _IsolationCheck:
                 findings.insert(0, lost)
         except Stopped as stopped:
             if not findings:
-                return _Outcome("unknown", [], f"{name} is undecided: {stopped.sentence}: {stopped.hint}")
+                return _Outcome("unknown", [], f"{name} is undecided: {stopped.explanation}")
         return _Outcome("violation" if findings else "valid", findings, ", and ".join(problems))
 
     def _lost_write(self) -> Finding | None:
@@ -256,7 +256,7 @@ class Levels:
         if variants := [model for model in self.broken if model not in failing]:
             parts.append(f"not {_join(variants, 'or')}")
         if self.undecided and stopped is not None:
-            parts.append(f"{_join(self.undecided, 'and')} undecided, since {stopped.sentence}: {stopped.hint}")
+            parts.append(f"{_join(self.undecided, 'and')} undecided, since {stopped.explanation}")
         details = ", ".join(parts)
         if not holding or (holding == self.satisfied and not failing):
             return details

@@ -24,6 +24,7 @@ from rashomon.harness.history.operations import (
     PairedOperations,
     calls_of,
     in_call_order,
+    last_return_ns,
     pair_events_in_parts,
     precedes,
     successes_of,
@@ -92,7 +93,7 @@ class SinglePassChecker(Checker):
             return CheckResult(self.name, "unknown", f"the history is malformed and cannot be checked: {error}")
         except Stopped as stopped:
             if not self.findings:
-                return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.hint}")
+                return CheckResult(self.name, "unknown", stopped.explanation)
         verdict: Verdict = "violation" if self.findings else "valid"
         if not operations:
             return CheckResult(self.name, "unknown", "there is nothing to check: no client completed an operation")
@@ -127,7 +128,7 @@ class SinglePassChecker(Checker):
         if len(self.findings) >= MAX_FINDINGS and any(finding.anomaly == anomaly for finding in self.findings):
             return
         in_order = in_call_order(proof[:_MAX_SHOWN])
-        end = max((operation.return_ns for operation in in_order if operation.return_ns is not None), default=None)
+        end = last_return_ns(in_order)
         operations = [operation.as_json() for operation in in_order]
         is_complete = len(proof) <= _MAX_SHOWN
         self.findings.append(

@@ -32,7 +32,7 @@ from rashomon.harness.diagnosis.explanation.store_accesses import StoreAccesses
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCause, Traffic
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.operations import HistoryOperation, pair_events
+from rashomon.harness.history.operations import HistoryOperation, indexed, pair_events
 from rashomon.harness.history.trace import Step
 from rashomon.harness.history.values import plain_text
 
@@ -125,7 +125,7 @@ class _FindingExplainer:
         self._traffic = traffic
         self._findings = findings
         self._narrate = narrate
-        self._operations = {operation.index: operation for operation in record.with_failed()}
+        self._operations = indexed(record.with_failed())
         self._stores = StoreAccesses(traffic, any(map(proof_messages.overwrites, record.operations)))
 
     @cached_property

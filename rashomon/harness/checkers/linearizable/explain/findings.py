@@ -25,7 +25,7 @@ from rashomon.harness.checkers.models.user_model import GuardedModel, guard_mode
 from rashomon.harness.checkers.result import Finding, identity_of, is_lasting_damage, sort_findings
 from rashomon.harness.checkers.text.describe import did, seconds
 from rashomon.harness.history.gc_pause import garbage_collection_paused
-from rashomon.harness.history.operations import HistoryOperation, in_call_order, indexed
+from rashomon.harness.history.operations import HistoryOperation, in_call_order, indexed, last_return_ns
 from rashomon.harness.history.values import canonical
 
 _CHECKER = "linearizable"
@@ -262,8 +262,7 @@ def _end(view: _View, counterexample: Counterexample) -> int | None:
     This can be after the failing operation returns. For example, only a later read may reveal which value an append
     extended.
     """
-    known = [counterexample.failing_operation, *view.evidence(counterexample)]
-    return max((operation.return_ns for operation in known if operation.return_ns is not None), default=None)
+    return last_return_ns([counterexample.failing_operation, *view.evidence(counterexample)])
 
 
 def _explain(view: _View, counterexample: Counterexample, budget: Budget) -> Explanation:

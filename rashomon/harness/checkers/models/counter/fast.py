@@ -28,7 +28,7 @@ from rashomon.harness.checkers.linearizable.decision import (
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import fast as register
 from rashomon.harness.checkers.models.shared.monotonic import MonotonicSteps
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, indexed
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
@@ -47,7 +47,7 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
     amounts = _amounts(operations)
     if len(amounts) > 1:
-        original = {operation.index: operation for operation in operations}
+        original = indexed(operations)
         order = [
             original[operation.index] for operation in register.linearize(_as_register(operations, budget), 0, budget)
         ]
@@ -98,7 +98,7 @@ def _decide_as_register(operations: Sequence[HistoryOperation], budget: Budget) 
         translated = _as_register(operations, budget)
     except Undecided as undecided:
         return Decision(None, str(undecided))
-    original = {operation.index: operation for operation in operations}
+    original = indexed(operations)
     decision = register.decide(translated, 0, budget)
     return dataclasses.replace(decision, proof=[original[operation.index] for operation in decision.proof])
 

@@ -32,7 +32,7 @@ from msgspec.structs import replace
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, indexed
 from rashomon.harness.history.values import canonical, show
 
 _Text = str | tuple[Any, ...]
@@ -71,16 +71,12 @@ def as_register(operations: Sequence[HistoryOperation], initial: Hashable, budge
     if "delete" in functions:
         raise Undecided("the key was deleted, so its initial value occurs again")
     if "append" not in functions:
-        return KeyAsRegister([renamed(operation) for operation in budget.checking(operations)], _by_index(operations))
+        return KeyAsRegister([renamed(operation) for operation in budget.checking(operations)], indexed(operations))
     if "cas" in functions:
         raise Undecided("the key has both appends and compare-and-sets")
     if initial is not None and initial != "":
         raise Undecided("the key has appends, and its initial value is not empty")
     return _Appends(operations, initial, budget).translate()
-
-
-def _by_index(operations: Sequence[HistoryOperation]) -> dict[int, HistoryOperation]:
-    return {operation.index: operation for operation in operations}
 
 
 def renamed(operation: HistoryOperation) -> HistoryOperation:
@@ -123,7 +119,7 @@ class _Appends:
             if operation.f == "get" and operation.type == "ok":
                 results[operation] = self._last_value(operation)
         translated = [self._translated(operation, results) for operation in self.budget.checking(self.operations)]
-        return KeyAsRegister(translated, _by_index(self.operations), self._evidence_for)
+        return KeyAsRegister(translated, indexed(self.operations), self._evidence_for)
 
     def _collect_writers(self) -> None:
         for operation in self.budget.checking(self.operations):

@@ -18,7 +18,7 @@ from rashomon.harness.checkers.models.register.windows import WithInitialState, 
 from rashomon.harness.checkers.models.shared.last_operations import search_last_operations
 from rashomon.harness.checkers.models.shared.stale_value import find_stale_value
 from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, indexed
 
 
 class RegisterAlgorithms(ModelAlgorithms[Register]):
@@ -36,7 +36,7 @@ class RegisterAlgorithms(ModelAlgorithms[Register]):
     def decide_by_search(
         self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress
     ) -> PartitionResult:
-        originals = {operation.index: operation for operation in operations}
+        originals = indexed(operations)
         translated = self.model.with_deletes_as_writes(operations)
         result = decide_windows(translated, originals, self.model.initial(), budget, progress)
         return replace(result, proof=[originals[operation.index] for operation in result.proof])

@@ -43,7 +43,7 @@ from rashomon.harness.checkers.linearizable.algorithms import algorithms_of
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
 from rashomon.harness.checkers.linearizable.search import SearchResult, Turns
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
-from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, indexed, precedes
 from rashomon.harness.history.values import canonical
 
 _EFFORT_PER_TURN = 200_000
@@ -155,7 +155,7 @@ class _TakerMatching:
             if decision.linearizable is None:
                 return None
             if decision.linearizable:
-                original = {operation.index: operation for operation in self.operations}
+                original = indexed(self.operations)
                 order = self.linearize(renamed, self.budget)
                 return SearchResult(True, order=[original[operation.index] for operation in order])
             yield from self._learn(renamed, decision.proof)
