@@ -100,7 +100,8 @@ def in_registers(history: FinishedKey, model: Model) -> LossCount:
         if not written and not is_initial:
             return 0, []
         written_by = max(map(end_of, written), default=-1.0)
-        if len(written) == 1 and not is_initial:
+        # read -> 1   write 2   write 1   final read -> 1       the first read is wrong, and does not make 1 older than 2
+        if len(written) == 1 and not is_initial and seen_by[value] > written[0].began:
             written_by = min(written_by, seen_by[value])
         cutoff = max(cutoff, written_by)
     lost = [change for change in successes_of(history.changes) if change.began > cutoff]
