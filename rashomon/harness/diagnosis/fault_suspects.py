@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from functools import cached_property
+from typing import Any
 
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
@@ -70,8 +71,7 @@ class FaultSuspects:
         return list(filter(None, map(self._lost_change, self._losses)))
 
     def _lost_change(self, finding: Finding) -> HistoryOperation | None:
-        index = finding.omission.update if finding.omission else None
-        return None if index is None else self._operation_by_index.get(index)
+        return self._operation_by_index.get(finding.omission.update) if finding.omission else None
 
     def reads_of_change(self, finding: Finding) -> list[HistoryOperation]:
         """Return the operations that showed the change which a finding has missed, if its value identifies it."""
@@ -89,7 +89,7 @@ class FaultSuspects:
         return WrittenValues(pair_events(self._history).operations, ())
 
     @cached_property
-    def _operation_by_index(self) -> dict[int, HistoryOperation]:
+    def _operation_by_index(self) -> dict[Any, HistoryOperation]:
         return indexed(self._values.operations)
 
 

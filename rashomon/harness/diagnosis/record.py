@@ -62,8 +62,6 @@ class RunEvidence:
 
 def diagnose(checks: Sequence[CheckResult], run: RunEvidence) -> list[CheckResult]:
     """Return the checks with a diagnosis for each finding. A finding that has one keeps it."""
-    if all(finding.diagnosis for check in checks for finding in check.findings):
-        return list(checks)
     diagnoser = _Diagnoser(checks, run)
 
     def diagnosed(check: CheckResult, finding: Finding) -> Finding:
