@@ -114,6 +114,13 @@ def test_with_final_reads_only_updates_that_they_miss_are_lost(case: tuple[str, 
             assert not any(line in finding.sentence for line in ("No client ever saw", "No client saw"))
 
 
+def test_a_read_from_the_future_does_not_make_a_write_lost() -> None:
+    work = one_after_another([("read", None, 2), ("write", 1, None), ("read", None, None), ("write", 2, None)], 1)
+    found = findings_of_run("register", work, one_after_another(2 * [("read", None, 2)], 1001))
+    assert found
+    assert "lost write" not in [finding.anomaly for finding in found]
+
+
 SEEN_LATER: dict[str, tuple[str, list[Row]]] = {
     "a later write": (
         "register",
