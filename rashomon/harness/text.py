@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+LAST_OUTPUT = "; last output: "
+"""Separates the exit status from the quoted log where a history describes an exit. This is a file format."""
+
 
 def counted(number: int, singular: str, plural: str | None = None) -> str:
     """Format a number with the matching form of a noun: `1 run`, `1,204 runs`."""

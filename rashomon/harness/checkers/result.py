@@ -14,6 +14,7 @@ from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
+from rashomon.harness.text import LAST_OUTPUT
 
 Verdict = Literal["valid", "violation", "unknown"]
 
@@ -23,8 +24,6 @@ NEEDS_WHOLE_HISTORY = "needs_whole_history"
 For example, a later read could find a write that appears to be lost.
 """
 
-LAST_OUTPUT = "; last output: "
-"""Separates the exit status from the quoted log where a history describes an exit. This is a file format."""
 
 _STORED_IF_SET = (
     "omission",

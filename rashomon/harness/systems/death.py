@@ -14,7 +14,7 @@ import signal
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from rashomon.harness.checkers.result import LAST_OUTPUT
+from rashomon.harness.text import LAST_OUTPUT
 
 ANSI_COLOR = re.compile(r"\x1b\[[\d;]*m")
 _CRASH_SIGNALS = {
