@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from rashomon.harness.checkers.limits import usable_cores
 from rashomon.harness.database_url import mentions_database_url
 from rashomon.harness.errors import BadInput
 
@@ -200,6 +199,8 @@ def executor_and_jobs(executor: str, jobs: int | None) -> Iterator[tuple[RemoteE
     The executor is None if the runs use processes on this machine.
     """
     if executor == "processes":
+        from rashomon.harness.checkers.limits import usable_cores  # slow to import
+
         yield None, jobs or usable_cores()
         return
     kind, _, address = executor.partition(":")
