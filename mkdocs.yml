@@ -44,6 +44,7 @@ nav:
       - how-to/write-a-scenario.md
       - how-to/debug-a-failed-run.md
       - how-to/measure-failover.md
+      - how-to/accept-known-findings.md
       - how-to/use-in-ci.md
       - how-to/use-with-pytest.md
       - how-to/learn-from-examples.md

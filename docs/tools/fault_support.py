@@ -24,8 +24,14 @@ _CLIENT = {
     },
 }
 _FILES = {
-    "run.yaml": {"run": "server", "options": {"version": "1"}, **_CLIENT},
-    "compose.yaml": {"compose": "services.yml", "replicas": ["api"], "options": {"version": "1"}, **_CLIENT},
+    "run.yaml": {"run": "server", "promote": "promote", "options": {"version": "1"}, **_CLIENT},
+    "compose.yaml": {
+        "compose": "services.yml",
+        "replicas": ["api"],
+        "promote": "promote",
+        "options": {"version": "1"},
+        **_CLIENT,
+    },
     "services.yml": {"services": {"api": {"image": "api", "scale": 3}}},
     "addresses.yaml": {"addresses": ["a", "b", "c"], **_CLIENT},
 }

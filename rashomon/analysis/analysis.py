@@ -20,8 +20,10 @@ from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.stored_setup import read_setup
 from rashomon.analysis.tested_system import TestedSystem, campaign_text, describe_systems
 from rashomon.harness.campaign.case_names import split_case
+from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS
+from rashomon.harness.explore.real.accepted import accepted_damage
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
@@ -56,6 +58,8 @@ class SystemAnalysis:
     findings: list[AnalyzedFinding]
     patterns: list[TriedPattern]
     levels: list[LevelRow]
+    accepted: list[str]
+    """A sentence for each entry of `accept` that has matched."""
 
     @property
     def limits(self) -> Iterator[str]:
@@ -146,9 +150,8 @@ def _analyze(
         results = [read_results(path, []) for path in paths]
         if latest := next((result for result in reversed(results) if result.checks), None):
             setup.stored = read_setup(latest, setup.file_name, secrets)
-        systems.append(
-            SystemAnalysis(setup, results, tally, table, availability, own, patterns, table_of_levels(results))
-        )
+        levels, accepted = table_of_levels(results), summarize_accepted(accepted_damage(state, subject))
+        systems.append(SystemAnalysis(setup, results, tally, table, availability, own, patterns, levels, accepted))
     sample = next((system.results[-1] for system in systems if system.results), None)
     return Analysis(directory, state, systems, findings, secrets, has_setup, sample)
 

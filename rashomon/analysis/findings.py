@@ -15,6 +15,7 @@ from rashomon.harness.checkers import guarantees
 from rashomon.harness.checkers.result import ReplicaExit
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
+from rashomon.harness.diagnosis.acceptance.entries import narrowest_entries
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
 from rashomon.harness.diagnosis.fault_kinds import CRASH, PAUSE, POWER_LOSS, kind_of_injection
 from rashomon.harness.diagnosis.log_lines import read_log_lines
@@ -101,7 +102,7 @@ class AnalyzedFinding:
         saved = self.saved
         if self.index is None:
             return "It was found before the system changed, and too few repeats since then have shown that it is fixed."
-        if saved.is_final:
+        if saved.is_final or saved.is_scene:
             return "The run that found it has repeated it."
         occurrence = f"It occurred in {counted(saved.runs, 'run')} of the search"
         doubt = (
@@ -155,13 +156,9 @@ def _from_state(label: str, saved: RealFinding, index: int | None) -> AnalyzedFi
 
 
 def _describe_design(saved: RealFinding) -> str:
-    anomaly = "".join(saved.anomalies[:1])
-    if saved.guarantee == guarantees.WRITES_KEPT and any(damage.faults for damage in saved.sightings):
-        return (
-            "If this configuration is not meant to keep writes under such a fault, the line "
-            f"`expect: {{violation: [{', '.join(saved.anomalies)}]}}` in a campaign declares that."
-        )
-    return _DESIGN_BY_ANOMALY.get(anomaly, "")
+    if line := narrowest_entries(saved.behaviors):
+        return f"If this is known, the line `{line}` in the description accepts it. Fill in the reason."
+    return _DESIGN_BY_ANOMALY.get("".join(saved.anomalies[:1]), "")
 
 
 def _examples(state: SearchState, finding: AnalyzedFinding) -> list[tuple[str, int]]:
@@ -204,6 +201,8 @@ def _with_proof(finding: AnalyzedFinding, run: RunDirectory, number: int) -> Ana
     finding.damage = f"In one run, {result.gone}." if is_loss and result.gone else ""
     finding.steps = [_describe_start(saved, run), *_describe_faults(shown.faults, view.ended)]
     messages = finding_messages(run, shown, read_log_lines(run.path, shown.faults))[number]
+    if view.scene:
+        finding.steps = [f"Start the replicas, and follow the script {view.scene.file_name}. No fault is needed."]
     finding.proof = RunExcerpt(result, view, messages, read_flows(run))
     return finding
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from rashomon.harness.checkers.isolation.findings import LOST_WRITE
+from rashomon.harness.checkers.isolation.scenes import SCENES_BY_LEVEL, Scenes
 from rashomon.harness.checkers.isolation.sql_runs import PARTS, PartSummary, indexes_of, title_of_part
 from rashomon.harness.history.sql_levels import SQL_LEVELS, level_of_key, level_on_standby
 from rashomon.harness.report.pictures.finding import FindingView, read_findings
@@ -45,6 +46,7 @@ class LevelRow:
     commits: int = 0
     """Of transactions that write, or else of the reads on standbys."""
     anomalies: list[SeenAnomaly] = field(default_factory=list)
+    scenes: int = 0
 
     @property
     def title(self) -> str:
@@ -53,6 +55,10 @@ class LevelRow:
     @property
     def counted_commits(self) -> str:
         return counted(self.commits, f"{'read-only' if self.has_standby_reads else 'writing'} transaction")
+
+    @property
+    def counted_scenes(self) -> str:
+        return counted(self.scenes, "generated scene")
 
     def examples(self, is_allowed: bool) -> list[SeenAnomaly]:
         """Return the shortest proof of each violation, or else of each allowed anomaly."""
@@ -70,7 +76,8 @@ class LevelRow:
             for label, is_allowed in (("Violation", False), ("Allowed", True))
             if (examples := self.examples(is_allowed))
         ]
-        return f"{opening}, {self.counted_commits} committed. {' '.join(lists) or self.no_anomaly}"
+        scenes = f", and {self.counted_scenes} were played" if self.scenes else ""
+        return f"{opening}, {self.counted_commits} committed{scenes}. {' '.join(lists) or self.no_anomaly}"
 
     @property
     def no_anomaly(self) -> str:
@@ -86,6 +93,8 @@ def table_of_levels(results: Sequence[RunResult]) -> list[LevelRow]:
                 row = LevelRow(part["level"], part["has_standby_reads"], part["required"])
                 row = row_by_setting.setdefault((SQL_LEVELS.index(row.level), row.has_standby_reads, row.required), row)
                 row.commits += part["transactions"]
+                if not row.has_standby_reads:
+                    row.scenes += result.statistics(Scenes.name).get(SCENES_BY_LEVEL, {}).get(row.level, 0)
                 row.anomalies += _anomalies_of(part, result)
     return [row_by_setting[setting] for setting in sorted(row_by_setting)]
 
@@ -112,7 +121,7 @@ def _anomalies_of(part: PartSummary, result: RunResult) -> Iterator[SeenAnomaly]
         has_loss = False
     for is_allowed, findings in ((False, result.findings), (True, result.allowed)):
         for number, finding in enumerate(findings):
-            if finding.checker == "isolation" and (
-                indexes_of(finding) in proofs or (has_loss and finding.anomaly == LOST_WRITE)
-            ):
+            is_scene = finding.scene and finding.scene.level == part["level"] and not part["has_standby_reads"]
+            is_in_part = indexes_of(finding) in proofs or (has_loss and finding.anomaly == LOST_WRITE)
+            if is_scene or (finding.checker == "isolation" and is_in_part):
                 yield SeenAnomaly(finding.anomaly, is_allowed, result, number, len(finding.operations))

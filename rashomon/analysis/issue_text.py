@@ -55,7 +55,7 @@ def _hide_in_table(table: ConsistencyTable, analysis: Analysis) -> ConsistencyTa
         )
         for row in table.rows
     )
-    return ConsistencyTable(hide(table.system), tuple(rows), tuple(map(hide, table.never_met)))
+    return replace(table, system=hide(table.system), rows=tuple(rows), never_met=tuple(map(hide, table.never_met)))
 
 
 def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterator[SectionPart]:

@@ -18,6 +18,7 @@ _MAX_FINDINGS = 8
 _TEXT_BY_STATE = {
     "held": "showed no violation",
     "thin": "showed no violation but had thin evidence",
+    "accepted": "showed only behavior that `accept` lists",
     "missing": "ended with missing data",
     "silent": "ended with a replica that did not serve",
     "unknown": "remained unknown",
@@ -102,9 +103,10 @@ def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
     tally = system.tally
     within = f" in {name}" if name else ""
     if not system.findings and tally.verdict == "valid":
-        yield f"No violation was found{within}."
+        yield f"No violation was found{within}{', apart from accepted behavior' if system.accepted else ''}."
     elif not system.findings:
         yield f"The verdict{within} is {tally.verdict}: {first_line(tally.reason).rstrip('.')}."
+    yield from (f"{capitalize(sentence).rstrip('.')}." for sentence in system.accepted)
     if system.table is None:
         return
     cells = [cell for row in system.table.rows for cell in row.cells]

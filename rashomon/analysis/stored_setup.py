@@ -18,7 +18,19 @@ from rashomon.secrets.set_up import PROSE_KEYS, learn_data, names_variables
 from rashomon.secrets.text import HIDDEN
 
 _LABEL_BY_VERSION = {"server": "the server reports ", "extensions": "it has the extensions ", PROGRAMS: ""}
-_SHELL_KEYS = ("start", "run", "restart", "after_each_start", "setup", "prepare", "assemble", "ready", "recover")
+_SHELL_KEYS = (
+    "start",
+    "run",
+    "restart",
+    "after_each_start",
+    "setup",
+    "prepare",
+    "assemble",
+    "ready",
+    "recover",
+    "promote",
+    "rejoin",
+)
 _COMMENT_LINE = re.compile(r"^[ \t]*#(?!!).*\n?", re.MULTILINE)
 _MASK = "\ue000"
 """Stands for `HIDDEN` while a stored file is parsed, because a YAML value that begins with `*` is an alias."""

@@ -21,7 +21,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.systems.compose.format import as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.text import join_names
 from rashomon.secrets.redact import learn_secrets
 from rashomon.secrets.set_up import learn_data
@@ -63,14 +63,14 @@ def describe_systems(search: Search) -> tuple[list[TestedSystem], Secrets]:
     secrets = Secrets()
     learn_secrets(names=[subject.short_name for subject in search.subjects])
     files = [_learn_secrets(search, number, secrets) for number in range(len(search.plans))]
-    return [_describe(search, number, files[number], secrets) for number in range(len(search.plans))], secrets
+    return [_describe(search, number, files[number]) for number in range(len(search.plans))], secrets
 
 
 def _learn_secrets(search: Search, number: int, secrets: Secrets) -> list[NamedFile]:
     subject = search.subjects[number]
     learn_data(subject.entry)
     path, system = subject.description_file, subject.system
-    if path is None or _is_builtin(search.plans[number]) or not isinstance(system, ExternalSystem):
+    if path is None or subject.is_builtin or not isinstance(system, ExternalSystem):
         return []
     data = [yaml.safe_load(path.read_text("utf-8")), subject.system_options]
     loaded = search.state.loaded_files.get(number)
@@ -91,19 +91,14 @@ def _directories_of_services(system: ComposeSystem) -> Iterator[NamedFile]:
                 yield NamedFile(f"{path.relative_to(system.path.parent)}/", why_withheld="a directory")
 
 
-def _is_builtin(plan: Plan) -> bool:
-    path = plan.subject.description_file
-    return path is not None and path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
-
-
-def _describe(search: Search, number: int, files: Sequence[NamedFile], secrets: Secrets) -> TestedSystem:
+def _describe(search: Search, number: int, files: Sequence[NamedFile]) -> TestedSystem:
     plan = search.plans[number]
     subject = plan.subject
     skipped: dict[str, list[str]] = {}
     for pattern, reason in plan.reason_by_skipped_pattern.items():
         skipped.setdefault(without_requirements(reason), []).append(plan.describe(pattern))
     untried = [plan.describe(pattern) for owner, pattern in search.patterns.untried_patterns() if owner == number]
-    tested = TestedSystem(subject.name, is_builtin=_is_builtin(plan), files=files, untried_patterns=untried)
+    tested = TestedSystem(subject.name, is_builtin=subject.is_builtin, files=files, untried_patterns=untried)
     tested.patterns_by_skip_reason = skipped
     tested.limits = list(_limits(plan))
     tested.design_by_finding = {

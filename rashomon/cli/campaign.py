@@ -28,6 +28,7 @@ from rashomon.cli.output.terminal import abbreviate_case, console, plain_table, 
 from rashomon.harness.campaign.case_names import without_shared_parts
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.expectation import anomalies_of
+from rashomon.harness.diagnosis.acceptance.entries import describe_unmatched, narrowest_entries, summarize_accepted
 from rashomon.harness.errors import (
     RashomonError,
 )
@@ -40,7 +41,7 @@ from rashomon.harness.runs.campaign import CampaignRunner
 from rashomon.harness.runs.campaign_junit import record_without_run
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated_steps import Simulate
-from rashomon.harness.sources import short_name
+from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
 
@@ -90,7 +91,7 @@ def run_campaign(
     summary = summarize_runs(title, runs, rerun)
     if runner.not_started:
         summary.notes.append(f"{len(runner.not_started)} of {len(cases)} cases were not started.")
-    notes = [*runner.notes, *_consistency_advice(cases, runs)[:1]]
+    notes = [*runner.notes, *_consistency_advice(cases, runs)[:1], *_describe_acceptance(cases, runs)]
     summary.notes += notes
     _print_table(out, runs)
     print_plain(out, *notes)
@@ -111,6 +112,20 @@ def _simulate_ahead(executor: RemoteExecutor, cases: Sequence[RunSpec]) -> Simul
     from rashomon.simulation.explore.simulate_ahead import SimulateAhead  # imports the simulator
 
     return SimulateAhead(executor, cases)
+
+
+def _describe_acceptance(cases: Sequence[RunSpec], runs: Sequence[RunResult]) -> list[str]:
+    """Return what `accept` has matched, and the entries for the unexpected findings of a user's system."""
+    entries = [entry for case in cases for entry in case.accept]
+    accepted = [damage for run in runs for damage in run.accepted]
+    lines = [*summarize_accepted(accepted), *describe_unmatched(entries, accepted)]
+    failed = [run for run in runs if not run.as_expected and (entries or source_of(run.system.name).copied_file)]
+    if line := narrowest_entries(behavior for run in failed for behavior in run.behaviors):
+        lines += [
+            "If this behavior is known, add its entry to the description or the campaign, with your reason:",
+            line,
+        ]
+    return lines
 
 
 def _consistency_advice(cases: Sequence[RunSpec], runs: Sequence[RunResult]) -> list[str]:

@@ -1,4 +1,4 @@
-"""`rashomon check-client`: looks for bugs in the client of an external system, so that they are not blamed on the system."""
+"""`rashomon check-client`: tests a description and its client, so that their mistakes are not blamed on the system."""
 
 from __future__ import annotations
 
@@ -31,8 +31,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, ClientVerdict, supports_single_replica
 from rashomon.harness.sources import is_description_path, short_name
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.external_loader import reject_ignored_keys
+from rashomon.harness.systems.external_loader import load_external_system, reject_ignored_keys
 from rashomon.harness.text import counted
 
 if TYPE_CHECKING:
@@ -44,36 +43,52 @@ if TYPE_CHECKING:
 @results_option
 @verbose_option
 def check_client_command(system: str, results: Path) -> None:
-    """Look for bugs in the client of an external system.
+    """Test a system description and its client.
 
     SYSTEM is a system description (a YAML file) or the name of a built-in external system.
 
-    The command starts a single replica and sends operations to it while the clients' connections are reset, delayed and
-    refused. The replica is never stopped, so a violation usually points to a bug in the client. `rashomon run` performs
-    this check automatically after a finding that the client could have caused, unless the system needs several replicas.
+    The description gets the trial of `rashomon init`: each operation, clean restarts and a failover. The command prints the
+    same table, and the lines to change. It never changes the file.
 
-    Example (Redis and its Python client must be installed):
+    If the system can run as a single replica, that replica first gets operations while the clients' connections are reset,
+    delayed and refused. It is never stopped, so a violation usually points to a bug in the client. `rashomon run` performs
+    this check automatically after a finding that the client could have caused.
+
+    Examples:
 
     \b
+    # Try a description after an edit.
+    rashomon check-client store.yaml
+    # Check a built-in client. Redis and its Python client must be installed.
     rashomon check-client redis
     """
+    from rashomon.cli.new_system.retrial import can_be_tried, try_and_review  # `run` and `explore` import this module
+
     name = locate_system(system, Path())
     if is_database_url(name):
         raise BadInput("a database URL uses a built-in client, which needs no check: try `rashomon isolation URL`")
     if not is_description_path(name):
         raise BadInput(f"{system} is not an external system: name a system description, such as redis.yaml")
     reject_ignored_keys(name)
-    workload = default_workload(make_system(name), None)
+    described = load_external_system(name)()
+    workload = default_workload(described, None)
     if problem := workload_rules(workload.name).problem_of_client_check(system):
         raise BadInput(problem)
-    if not supports_single_replica(name):
+    can_run_alone = supports_single_replica(name)
+    if not (can_run_alone or can_be_tried(described)):
         raise BadInput(
             f"{system} requires several replicas, so a violation could be caused by replication rather than by the client: "
             "check the client with a description of a single replica"
         )
-    require_namespaces(make_system(name), system)
-    with interruptible() as interrupt:
-        sys.exit(check_client(console(), name, results, interrupt))
+    require_namespaces(described, system)
+    exit_code = EXIT_AS_EXPECTED
+    if can_run_alone:
+        with interruptible() as interrupt:
+            verdict = PrintedClientCheck(console(), results, interrupt).check(name)
+        exit_code = verdict.exit_code
+        if described.is_builtin or (exit_code and not verdict.may_need_peers):
+            sys.exit(exit_code)
+    sys.exit(try_and_review(described) or exit_code)
 
 
 class PrintedClientCheck(ClientCheck):
@@ -132,11 +147,6 @@ class PrintedClientCheck(ClientCheck):
             interrupted = "[yellow]Interrupted[/]: the campaign was not started."
             self._out.print(interrupted if self.interrupt.is_set() else "The campaign was not started.")
         return checked
-
-
-def check_client(out: Console, system: str, results: Path, interrupt: threading.Event) -> int:
-    """Check the client of one system, print advice on what to change, and return the exit code."""
-    return PrintedClientCheck(out, results, interrupt).check(system).exit_code
 
 
 def check_new_clients(

@@ -147,7 +147,6 @@ def _local_processes() -> Iterator[Prerequisite]:
     from rashomon.harness.clusters.capabilities import how_to_allow_namespaces
     from rashomon.harness.clusters.disks.support import why_no_disk_errors
     from rashomon.harness.clusters.networks.wire_process import why_no_namespaces
-    from rashomon.harness.clusters.power import why_no_tracing
     from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
 
     reason = why_no_namespaces()
@@ -156,7 +155,7 @@ def _local_processes() -> Iterator[Prerequisite]:
     yield _kind("services with `run`", problem)
     yield _kind("  clock faults", problem or why_no_clock_shifts())
     yield _kind("  disk faults", problem or why_no_disk_errors())
-    yield _kind("  power loss", problem or why_no_tracing())
+    yield _kind("  power loss", problem or why_no_disk_errors())
 
 
 def _virtual_time() -> Iterator[Prerequisite]:
@@ -170,18 +169,17 @@ def _virtual_time() -> Iterator[Prerequisite]:
 def _compose_projects() -> Iterator[Prerequisite]:
     from rashomon.harness.clusters.call_connection import why_no_call_server, why_no_call_server_on
     from rashomon.harness.clusters.placement import compose_placement, open_engine
-    from rashomon.harness.clusters.power import why_no_tracing
 
     where, reason = compose_placement()
     problem = reason if where == "nowhere" else None
     yield _kind("Compose projects", problem, reason and f"in a runner container, because {reason}")
-    if where == "runner":  # its image has strace
+    if where == "runner":
         with open_engine() as engine:
             problem = why_no_call_server_on("Linux", engine.facts["Architecture"], engine.facts["KernelVersion"])
     elif where == "direct":
         problem = why_no_call_server()
     yield _kind("  clock and disk faults", problem)
-    yield _kind("  power loss", problem or (why_no_tracing() if where == "direct" else None))
+    yield _kind("  power loss", problem)
 
 
 def _drivers() -> Prerequisite:

@@ -33,7 +33,7 @@ _SERVER_MINUTES = 10.0
 @click.option("--runs", "--times", "runs", type=click.IntRange(1, 100_000_000), metavar="N",
               help="Stop after N runs of each case. Simulated regression seeds are not counted.")  # fmt: skip
 @click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="M",
-              help="Start no run after M minutes, except to confirm a result. Default: 10 for external systems, "
+              help="End within M minutes. In virtual time, start no run after that. Default: 10 for external systems, "
               "otherwise 1, and no limit if --runs is given.")  # fmt: skip
 @click.option("--cluster", type=click.Choice(["simulated"]),
               help="Run the servers of an external system in virtual time, where each finding can be replayed and "

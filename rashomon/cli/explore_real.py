@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
@@ -26,6 +27,7 @@ from rashomon.cli.output.ci import (
 )
 from rashomon.cli.output.consistency import print_consistency
 from rashomon.cli.output.json_document import JsonFields
+from rashomon.cli.output.real_conclusion import describe_changes, headline_of
 from rashomon.cli.output.real_coverage import (
     describe_ballast,
     describe_changed_values,
@@ -41,15 +43,18 @@ from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.diagnosis.acceptance.entries import narrowest_entries, summarize_accepted
 from rashomon.harness.diagnosis.consistency import ConsistencyTable, consistency_as_json
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
+from rashomon.harness.explore.real.accepted import accepted_damage
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.estimate import predict_trials
 from rashomon.harness.explore.real.preliminary import PreliminaryCluster
-from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, start_search
+from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, save_state, start_search
 from rashomon.harness.explore.real.runner import SearchRunner
 from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.state import RealFinding
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, make_subjects
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
@@ -79,6 +84,7 @@ def explore_real(
     executor: str = "processes",
 ) -> int:
     """Explore external systems, and return the exit code. `campaign` is a campaign file or a system description."""
+    began = time.monotonic()
     out = console(quiet=dry_run)
     if executor != "processes":
         _require_movable_clusters(subjects)
@@ -111,6 +117,7 @@ def explore_real(
         with _open_search(subjects, seed, results, is_selection=only is not None) as (directory, resumption):
             search = Search(subjects, resumption.state, resumption.regressions)
             runs_before = len(resumption.state.runs)
+            findings_before = len(resumption.state.findings)
             search.state.set_aside_earlier_doubts()
             notes = _describe_start(resumption)
             _print_plan(out, search, budget, notes)
@@ -119,13 +126,24 @@ def explore_real(
             try:
                 display = SearchPrinter(out, search, printer, interrupt)
                 runner = SearchRunner(
-                    display, search, budget, directory, results, interrupt, client_bugs, jobs, remote, preliminary
+                    display,
+                    search,
+                    budget,
+                    directory,
+                    results,
+                    interrupt,
+                    client_bugs,
+                    jobs,
+                    remote,
+                    preliminary,
+                    began,
                 )
                 if failures := runner.run():
                     out.print(
                         f"[bold red]{describe_failures(failures)}[/]: fix that first. If the system is a single server, "
                         "use a campaign with `replicas: 1`."
                     )
+                _save_headlines(search, directory)
             finally:
                 outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)
                 fields.update(_json_fields(search), campaign=first.campaign, verdict=outcome.verdict)
@@ -144,7 +162,16 @@ def explore_real(
     printer.print_list()
     summary = _summarize(title, search, outcome.tallies, directory, campaign)
     summary.consistency = tables
-    summary.notes += [*notes, *remarks, *suggestions, *untried_lines, *printer.notes]
+    changes = list(describe_changes(search, findings_before))
+    summary.notes += [
+        outcome.describe_exit_code(),
+        *changes,
+        *notes,
+        *remarks,
+        *suggestions,
+        *untried_lines,
+        *printer.notes,
+    ]
     if client_bugs:
         advice = f" of {', '.join(map(short_name, client_bugs))} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
@@ -171,6 +198,7 @@ def explore_real(
         from rashomon.cli.explore_servers import offer_virtual_time  # imports the simulation
 
         offer_virtual_time(out, campaign, only)
+    print_plain(out, "", outcome.describe_exit_code(), *(f"  {line}" for line in changes))
     if page:
         print_plain(out, f"analysis: {page}")
     return code
@@ -292,6 +320,7 @@ def _suggest_promise(search: Search) -> list[str]:
     advice = (
         suggest_eventual_consistency(search.subjects[finding.subject].case(finding.best.choice), finding.anomalies)
         for finding in findings
+        if not search.plans[finding.subject].subject.allowances.consistency  # the table names the line then
     )
     return list(islice(filter(None, advice), 1))
 
@@ -381,12 +410,23 @@ def _print_untried(out: Console, search: Search, directory: Path, untried_lines:
     for line in untried_lines:
         out.print(line, markup=False)
     has_regressions = not all(finding.is_final for finding in state.findings)
-    if has_regressions or not Search.is_finished([plan.subject for plan in search.plans], state):
+    if has_regressions or not Search.is_finished(search.subjects, state):
         untried = len(search.patterns.untried_patterns())
         rest = f", with {counted(untried, 'untried fault pattern')}," if untried else ""
         print_plain(out, f"The next invocation resumes{rest} from {directory / STATE}")
     else:
         out.print("The next invocation starts a new search.")
+
+
+def _save_headlines(search: Search, directory: Path) -> None:
+    for finding in search.state.findings:
+        finding.headline = headline_of(finding)
+    save_state(directory, search.state, search.subjects)
+
+
+def _finding_section(heading: str, lines: list[str], finding: RealFinding, tally: Tally) -> SummarySection:
+    is_expected = tally.as_expected or tally.expectation.is_met("violation", finding.anomalies)
+    return SummarySection(heading, lines, is_expected, tally.name, is_finding=True)
 
 
 def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: Path, campaign: Path) -> JobSummary:
@@ -406,8 +446,19 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
         ]
         if not finding.is_final:
             lines.append(finding.reproduction)
+        lines += filter(None, [narrowest_entries(finding.behaviors)])
         lines.append(f"run again: {repeat_command(search, number, directory, campaign)}")
-        heading = f"Finding {number + 1}: {', '.join(finding.anomalies)}"
+        heading = f"Finding {number + 1}: {headline_of(finding)}"
         tally = tallies[finding.subject]
-        summary.sections.append(SummarySection(heading, lines, tally.as_expected, tally.name))
+        summary.sections.append(_finding_section(heading, lines, finding, tally))
+    for earlier in (earlier for earlier in state.earlier_findings if earlier.is_pending):
+        finding, tally = earlier.finding, tallies[earlier.finding.subject]
+        lines = [describe_recheck(earlier), *stored_proof(finding.folder, finding.sentence, finding.proof)]
+        heading = f"Earlier finding {earlier.number + 1}: {', '.join(finding.anomalies)}"
+        summary.sections.append(_finding_section(heading, lines, finding, tally))
+    for number, tally in enumerate(tallies):
+        damage = accepted_damage(state, number)
+        for entry in dict.fromkeys(item.entry for item in damage):
+            lines = summarize_accepted(item for item in damage if item.entry == entry)
+            summary.sections.append(SummarySection(f"Accepted: {entry}", lines, True, tally.name, is_finding=True))
     return summary

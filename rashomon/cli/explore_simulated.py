@@ -29,6 +29,7 @@ from rashomon.cli.output.consistency import print_consistency
 from rashomon.cli.output.explore_summary import (
     CASE_COLUMNS,
     case_cells,
+    describe_acceptance,
     describe_regression_seeds,
     summarize_exploration,
 )
@@ -345,6 +346,7 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
         out.print(line, markup=False, soft_wrap=not out.is_terminal)
     print_plain(out, f"Full statistics: {saved}")
     print_consistency(out, exploration.consistency_tables(), names_systems=len(exploration.cases) > 1)
+    print_plain(out, *describe_acceptance(exploration.cases))
 
 
 def _faults(coverage: Coverage) -> tuple[dict[str, dict[str, int]], list[str]]:

@@ -22,23 +22,29 @@ from rashomon.cli.compose.summary import (
 )
 from rashomon.cli.new_system import clients
 from rashomon.cli.new_system.clients import BUILTIN_CLIENTS, BUILTIN_REQUESTS, NewClient
-from rashomon.cli.new_system.examples import client_from_examples, suggest_examples
+from rashomon.cli.new_system.examples import client_from_examples, first_example, read_examples, suggest_examples
 from rashomon.cli.new_system.passwords import (
     describe_passwords,
     environment_with,
     learn_passwords_of_file,
     without_passwords,
 )
+from rashomon.cli.new_system.promise import CONSISTENCY_MODELS, promised_keys
+from rashomon.cli.new_system.promotions import check_promotions, with_operator_commands
 from rashomon.cli.new_system.replicas import ComposeSetup, Ports, ReplicaSetup
 from rashomon.cli.new_system.restarts import RestartCheck, check_restarts
+from rashomon.cli.new_system.review import print_review, problems_of
 from rashomon.cli.new_system.sql import URL_BY_CLIENT, check_url, client_from_url, is_sql_url
 from rashomon.cli.new_system.start_lines import setup_from_start_lines
 from rashomon.cli.new_system.templates import HEADING, as_yaml
+from rashomon.examples.kept_cluster import keeping_cluster
+from rashomon.harness.database_url import parse_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.compose.format import Project
 from rashomon.harness.systems.compose.passwords import learn_passwords
 from rashomon.harness.systems.compose.roles import database_of
+from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.start_lines.lines import likely_ports_of_replicas, replica_lines
 from rashomon.start_files.procfile import has_start_lines
 
@@ -54,6 +60,7 @@ class _ClientKind(click.Choice):  # type: ignore[type-arg]
 
 _CLIENTS = _ClientKind(["http", "python", *BUILTIN_CLIENTS])
 _PORT = 8000
+_UNKNOWN_PORT = f"Cannot tell the port, and wrote {_PORT}: check it, or use --port."
 
 
 @click.command("init")
@@ -80,6 +87,14 @@ _PORT = 8000
 @click.option("--recording", "recordings", type=click.Path(dir_okay=False, path_type=Path), multiple=True, metavar="FILE",
               help="A HAR file to search for races. It need not exist yet. Repeat the option for several files. Only the "
               "system description is then written.")  # fmt: skip
+@click.option("--consistency", type=click.Choice(CONSISTENCY_MODELS),
+              help="What the system promises for reads and writes of single keys. By default, `linearizable` is "
+              "assumed.")  # fmt: skip
+@click.option("--after-create", multiple=True, metavar="SQL",
+              help="A statement that follows the creation of each table, with `{table}` and `{key}` for its name and its "
+              "primary key. Repeat the option for several statements.")  # fmt: skip
+@click.option("--no-trial", is_flag=True,
+              help="Do not try the finished description. `rashomon check-client` can do that later.")  # fmt: skip
 def init_command(
     compose_file: Path | None,
     name: str | None,
@@ -91,13 +106,17 @@ def init_command(
     client: str | None,
     port: int | None,
     recordings: tuple[Path, ...],
+    consistency: str | None,
+    after_create: tuple[str, ...],
+    no_trial: bool,
 ) -> None:
     """Create the files for testing your own system: a system description, a client and a first campaign.
 
     The files are written to the current directory, and existing files are never overwritten. Say how the replicas run
     with --run, with --addresses, or with FILE: a Docker Compose file, a Procfile, or a file with the start command of
     each replica. Start commands are tried once, to find their ports. In a terminal, the command prompts for anything that
-    the options leave open. It prints what it has guessed from a Compose file.
+    the options leave open. If the client is complete, the description is tried with each operation, a restart and a failover.
+    The command ends with a table of the roles, promises and times for you to review.
 
     Examples:
 
@@ -107,7 +126,7 @@ def init_command(
     # Learn the API of a replicated store from its README.
     rashomon init docker-compose.yml --name store --examples README.md
     # Do the same for replicas that start on ports of localhost.
-    rashomon init Procfile --name store --examples README.md
+    rashomon init Procfile --name store --examples README.md --consistency eventual
     # Test the transactions of a PostgreSQL or MySQL cluster.
     rashomon init start.txt --name store --client postgresql://postgres@localhost:5433/postgres
     # Describe an application and its database.
@@ -124,48 +143,65 @@ def init_command(
     is_procfile = compose_file is not None and has_start_lines(compose_file)
     if is_procfile and replicas:
         raise BadInput(f"--replicas is for a Compose file, but {compose_file} has start commands: leave it out")
-    if recordings and (not compose_file or is_procfile or client not in (None, "http")):
-        raise BadInput("--recording is for an HTTP application: name its compose file, and leave out --client")
-    if examples and (recordings or client not in (None, "http")):
-        raise BadInput("--examples learns the requests of a store: leave out --recording and --client")
-    if program and not examples:
-        raise BadInput("--command needs examples that call the program: add --examples README.md")
+    _check_client_options(
+        client, examples, program, bool(recordings), has_compose=bool(compose_file and not is_procfile)
+    )
     is_sql = is_sql_url(client or "")
-    if client and is_sql:
-        check_url(client, is_running=bool(addresses))
     try:
         start = _read_file(compose_file, replicas, is_sql) if compose_file else _prompt_for_setup(script, addresses)
         name = _prompt("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
+        if not (recordings or examples):
+            client = _prompt("Type of client (python: a class that you complete)", client, start.client, _CLIENTS)
+        url = URL_BY_CLIENT.get(client or "", client) if is_procfile else client
+        url = url if is_sql_url(url or "") else None
+        if after_create and not url:
+            raise BadInput("--after-create is for the tables of an SQL database: add --client URL")
+        if start.compose and not recordings and (examples or client != "http"):
+            start = start._replace(compose=start.compose._replace(databases=[]))
+        first_write = first_example(examples, start, program) if examples else None
+        is_application = bool(recordings or (start.compose and start.compose.databases))
+        is_queue = first_write is not None and first_write.label == "enqueue"
+        promise = promised_keys(consistency, has_single_keys=not (url or is_application or is_queue))
+        if url:
+            check_url(url, is_running="addresses" in start.keys)
+        if compose_file and is_procfile:
+            start = setup_from_start_lines(compose_file, port or (first_write.port if first_write else _port_in(url)))
+        start = start._replace(keys=start.keys | promise)
+        start = with_operator_commands(start, read_examples(examples) if examples else "", program or "")
         start = without_passwords(start, name)
         click.get_current_context().with_resource(environment_with(start.passwords))
+        click.get_current_context().with_resource(keeping_cluster())
         if recordings:
             _init_recording(start, name, port, recordings)
             return
-        if examples:
-            _init_from_examples(start, name, port, examples, program)
-            return
-        question = "Type of client (python: a class that you complete)"
-        client = _prompt(question, client, start.client, _CLIENTS)
-        if start.compose and client != "http":
-            start = start._replace(compose=start.compose._replace(databases=[]))
-        if is_sql_url(client) or (start.lines and client in URL_BY_CLIENT):
+        if examples or url:
             _require_new(Path(), [f"{name}.yaml", f"break-{name}.yaml"])  # before a cluster is started
-            _write_system(name, start, client_from_url(URL_BY_CLIENT.get(client, client), start, port), is_tried=True)
-            return
-        new_client = _prompt_for_client(name, client, port, start)
+        if examples:
+            new_client = client_from_examples(examples, start, port, program=program, name=name)
+        else:
+            new_client = (
+                client_from_url(url, start, port, after_create)
+                if url
+                else _prompt_for_client(name, str(client), port, start)
+            )
     except click.Abort as error:
         raise KeyboardInterrupt("before anything was written") from error
-    if client == "http" and not start.system and (advice := suggest_examples(start, (compose_file or Path()).parent)):
+    is_template = client == "http" and not (examples or start.system)
+    if is_template and (advice := suggest_examples(start, (compose_file or Path()).parent)):
         new_client.remarks.append(advice)
-    _write_system(name, start, new_client)
+    _write_system(name, start, new_client, may_try=not no_trial)
 
 
-def _init_from_examples(start: ReplicaSetup, name: str, port: int | None, examples: Path, program: str) -> None:
-    _require_new(Path(), [f"{name}.yaml", f"break-{name}.yaml"])  # before a cluster is started
-    if start.compose:
-        start = start._replace(compose=start.compose._replace(databases=[]))
-    _write_system(name, start, client_from_examples(examples, start, port, program=program, name=name), is_tried=True)
+def _check_client_options(
+    client: str | None, examples: Path | None, program: str, has_recordings: bool, has_compose: bool
+) -> None:
+    if has_recordings and (not has_compose or client not in (None, "http")):
+        raise BadInput("--recording is for an HTTP application: name its compose file, and leave out --client")
+    if examples and (has_recordings or client not in (None, "http")):
+        raise BadInput("--examples learns the requests of a store: leave out --recording and --client")
+    if program and not examples:
+        raise BadInput("--command needs examples that call the program: add --examples README.md")
 
 
 def _prompt_for_client(name: str, kind: str, port: int | None, start: ReplicaSetup) -> NewClient:
@@ -183,8 +219,8 @@ def _prompt_for_client(name: str, kind: str, port: int | None, start: ReplicaSet
         client = clients.builtin_requests(name, start.system, ports, start.compose)
     else:
         client = clients.http_client(name, ports, _prompt_for_requests(start), start)
-    if start.compose or start.lines:
-        client.remarks.insert(0, _describe_ports(known_ports))
+    if (start.compose or start.lines) and not known_ports:
+        client.remarks.insert(0, _UNKNOWN_PORT)
     return client
 
 
@@ -209,32 +245,40 @@ def _prompt_for_requests(start: ReplicaSetup) -> dict[str, str]:
     }
 
 
-def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: bool = False) -> None:
-    """Write the description, the client and the campaign, and print the next steps. If the description `is_tried`, its
-    cluster has already been started.
-    """
+def _write_system(name: str, start: ReplicaSetup, client: NewClient, may_try: bool) -> None:
+    """Write the description, the client and the campaign, try them, and print the review and the next steps."""
+    path = Path(f"{name}.yaml")
     version = _version_key(start, client)
-    texts = {f"{name}.yaml": HEADING + as_yaml(start.keys | version) + client.keys}
+    texts = {path.name: HEADING + as_yaml(start.keys | version) + client.keys}
     if client.code:
         texts[f"{name}_client.py"] = client.code
     texts[f"break-{name}.yaml"] = f"systems: {name}.yaml\n{client.workloads}{start.campaign}"
     write_new_files(Path(), texts)
-    restarts = RestartCheck([], [])
-    if start.lines_file and client.is_complete and not client.missing:
-        restarts = check_restarts(Path(f"{name}.yaml"), start.lines_file, client.variables)
-    rows = [f"  {title:<13}{visible(text)}" for title, text in (*client.measurements, *restarts.measurements)]
-    measured = ["Measured:", *rows] if rows else []
+    may_try = may_try and client.is_complete and "addresses" not in start.keys
+    tries_promotion = bool(may_try and start.lines and "promote" in start.keys and not client.missing)
+    if tries_promotion:
+        client.missing += check_promotions(path, client.variables)
+    report, sentences = RestartCheck(None, [])
+    has_promoted = tries_promotion and not client.missing
+    if may_try and not client.missing:
+        report, sentences = check_restarts(path, start.lines_file, client.variables)
+        client.missing += problems_of(report) if report else sentences
     compose = start.compose
     warnings = warnings_about(compose.project, compose.guess, compose.replicas) if compose else ()
     for sentence in (
         *client.remarks,
         *describe_passwords(start),
-        *measured,
-        *restarts.sentences,
+        *(sentences if report else ()),
         *warnings,
         *(() if version or compose else [_NO_VERSION.format(name)]),
-        *client.missing,
     ):
+        click.echo(sentence)
+    try:
+        with environment_with(client.variables):
+            print_review(load_external_system(str(path.resolve()))(), report, has_promoted)
+    except BadInput as error:
+        client.missing = client.missing or [visible(f"{error}.")]
+    for sentence in client.missing:
         click.echo(sentence)
     if client.missing:
         click.echo(f"wrote {', '.join(texts)}, which are not ready for a run; after the changes above:")
@@ -242,10 +286,12 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, is_tried: b
         click.echo(f"wrote {', '.join(texts)}; next:")
     for variable in (*start.unset_variables, *client.unset_variables):
         click.echo(f"  export {variable}=...")
-    if is_tried and not client.missing:
-        click.echo(f"  rashomon explore {name}.yaml       # search for bugs")
+    if client.is_complete and "addresses" not in start.keys:
+        click.echo(f"  rashomon check-client {name}.yaml  # try the description{' after an edit' if report else ''}")
     else:
         click.echo(f"  rashomon up {name}.yaml            # start the system, to check the description")
+    if client.is_complete and not client.missing:
+        click.echo(f"  rashomon explore {name}.yaml       # search for bugs")
     if not client.missing:
         click.echo(f"  rashomon run break-{name}.yaml     # inject faults, and check the history")
 
@@ -271,7 +317,7 @@ def _init_recording(start: ReplicaSetup, name: str, port: int | None, recordings
     files = list(dict.fromkeys(map(os.path.relpath, recordings)))
     http = f"http:\n  port: {ports or _PORT}\n  " + as_yaml({"recording": files if len(files) > 1 else files[0]})
     write_new_files(Path(), {f"{name}.yaml": HEADING + as_yaml(start.keys) + http})
-    click.echo(_describe_ports(ports))
+    click.echo(f"They connect to {clients.describe_ports(ports)}." if ports else _UNKNOWN_PORT)
     for warning in (*warnings_about(project, guess, replicas), *warnings_about_stores(replicas, databases)):
         click.echo(warning)
     missing = [file for file in files if not Path(file).exists()]
@@ -333,10 +379,15 @@ def _last_number(text: str) -> int | None:
 
 
 def _read_file(path: Path, replicas: str | None, is_sql: bool) -> ReplicaSetup:
+    """Read a Compose file. Start lines take long to try, so their set-up stays empty until the questions are answered."""
     if not has_start_lines(path):
         return _read_compose_file(path, replicas, is_sql)
     learn_passwords_of_file(path)
-    return setup_from_start_lines(path)
+    return ReplicaSetup({})
+
+
+def _port_in(url: str | None) -> int | None:
+    return next((int(port) for _, port in parse_url(url).servers if port), None) if url else None
 
 
 # Compose files
@@ -369,12 +420,6 @@ def _read_compose_file(path: Path, replicas: str | None, is_sql: bool) -> Replic
         compose,
         database.client if database else "http",
     )
-
-
-def _describe_ports(ports: Ports | None) -> str:
-    if ports is None:
-        return f"Cannot tell the port, and wrote {_PORT}: check it, or use --port."
-    return f"They connect to {clients.describe_ports(ports)}."
 
 
 # Files

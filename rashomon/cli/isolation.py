@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import random
 import sys
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import cast
 
@@ -13,18 +15,25 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.cli.output.scenes import print_reports, save_findings
 from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.locate import locate_system
+from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.history.scenes import SceneReport
+from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.database import DatabaseSystem
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import reject_ignored_keys
 from rashomon.harness.systems.software import require_software
+from rashomon.harness.systems.sql.description import spell_level
 from rashomon.node.registry import UnknownName
 from rashomon.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 
@@ -38,20 +47,50 @@ _MEANINGS = {
     "not tried": "the client does not support a step that this test needs",
 }
 _STYLES = {"possible": "red", "reads only": "red", "unknown": "yellow", "not tried": "yellow"}
+_EXAMPLE_REQUIREMENT = "repeatable-read=snapshot-isolation"
+
+
+def _parse_requirements(_context: click.Context, _parameter: click.Parameter, texts: Sequence[str]) -> dict[str, str]:
+    required_by_level = {}
+    for text in texts:
+        level, _, model = text.partition("=")
+        if spell_level(level) not in SQL_LEVELS or model not in MODEL_OF:
+            raise click.BadParameter(
+                f"write an SQL level and a level from `rashomon list models`, as in {_EXAMPLE_REQUIREMENT}, not {text!r}"
+            )
+        required_by_level[spell_level(level)] = model
+    return required_by_level
 
 
 @click.command("isolation")
-@click.option("--explain", is_flag=True, help="Also print the steps of each interleaving.")
+@click.option("--seconds", type=click.IntRange(0, 10**6), default=20, show_default=True, metavar="N",
+              help="How long to play generated scenes. 0 plays only the ten fixed scenes.")  # fmt: skip
+@click.option("--seed", type=int, help="The seed of the generated scenes. By default, it is random.")
+@click.option("--require", "requirements", multiple=True, metavar="LEVEL=MODEL", callback=_parse_requirements,
+              help=f"Replace what an SQL level must satisfy, as in {_EXAMPLE_REQUIREMENT}.")  # fmt: skip
+@click.option("--explain", is_flag=True, help="Also print the steps of each fixed scene.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 @click.option("--results", type=click.Path(file_okay=False, path_type=Path), metavar="DIRECTORY",
-              help="Also write summary.md and junit.xml into DIRECTORY/isolation.")  # fmt: skip
+              help="Write summary.md, junit.xml and any findings into DIRECTORY/isolation. By default, only findings are "
+              "saved, in results/isolation.")  # fmt: skip
 @click.argument("system")
-def isolation_command(system: str, explain: bool, as_json: bool, results: Path | None = None) -> None:
+def isolation_command(
+    system: str,
+    seconds: int,
+    seed: int | None,
+    requirements: Mapping[str, str],
+    explain: bool,
+    as_json: bool,
+    results: Path | None,
+) -> None:
     """Test which anomalies each isolation level of a database prevents.
 
     SYSTEM is the URL of a running database (postgresql://, mysql:// or sqlite:///), a system description (a YAML file),
-    or the name of a built-in database, which the command then starts. At each isolation level, the command executes ten
-    short interleavings of two or three transactions, one step at a time.
+    or the name of a built-in database, which the command then starts. At each isolation level, the command plays ten
+    fixed scenes: two or three short transactions, one step at a time.
+
+    On PostgreSQL, MySQL and compatible databases, it then plays generated scenes at the levels that promise
+    serializability or snapshot isolation. Each violation is shrunk, repeated 20 times, and saved as an SQL script.
 
     With a URL, the command creates a table with a random name, drops it at the end, and touches nothing else. The
     password can also come from PGPASSWORD, ~/.pgpass, MYSQL_PWD or ~/.my.cnf.
@@ -60,69 +99,109 @@ def isolation_command(system: str, explain: bool, as_json: bool, results: Path |
 
     \b
     rashomon isolation postgresql://app@localhost:5432/shop
+    rashomon isolation mysql://app@localhost/shop --seconds 300
     rashomon isolation sqlite:///test.db
     rashomon isolation postgresql-plain --explain
 
-    Exit codes: 0 every test was conclusive, 2 some test was inconclusive or a level was rejected, 3 bad input or a
-    rejected login, 4 the database could not be started or reached.
+    Exit codes: 0 every test was conclusive, 1 a generated scene violates what its level promises, 2 some test was
+    inconclusive or a level was rejected, 3 bad input or a rejected login, 4 the database could not be started or reached.
     """
     from rashomon.harness.clusters.kinds import make_cluster  # unavailable on Windows
+    from rashomon.harness.scenes.search import find_venue, promised_levels, search_levels, writing_replicas
 
     name = locate_system(system, Path())
     database = _find_system(name)
     directory = results and campaign_directory(results, "isolation")
     if directory:  # a command that fails to start must not leave an old success behind
-        _publish(directory, short_name(name), [])
+        _publish(directory, short_name(name), [], [])
     require_software((short_name(name), software) for software in database.required_software())
+    seed = random.randrange(10**6) if seed is None else seed
     out = console()
     levels: list[LevelResult] = []
-    starting = f"{'connecting to' if database.is_attached else 'starting'} {short_name(name)}"
-    with LiveDisplay(out, lambda: Text(f"level {len(levels)}" if levels else starting)) as display:
+    reports: list[SceneReport] = []
+    activity = f"{'connecting to' if database.is_attached else 'starting'} {short_name(name)}"
+    with LiveDisplay(out, lambda: Text(activity)) as display:
         try:
             with make_cluster("local", database.replicas or 1, database) as cluster:
                 cluster.begin_run("isolation", seed=0)
-                leaders = [
-                    replica for replica in cluster.replicas if (cluster.status(replica) or {}).get("leader") == replica
-                ]
-                interleavings = Interleavings(database, cluster.address([*leaders, *cluster.replicas][0]))
+                interleavings = Interleavings(database, cluster.address(writing_replicas(cluster)[0]))
                 for level in interleavings.levels:
-                    levels.append(interleavings.check_level(level))
+                    activity = f"fixed scenes at {level or 'the only level'}"
                     display.update()
+                    levels.append(interleavings.check_level(level))
+                if seconds and (venue := find_venue(cluster)):
+                    activity = f"generated scenes, for {seconds} s"
+                    display.update()
+                    promises = (
+                        promised_levels(venue) if isinstance(database, DatabaseSystem) else database.description.levels
+                    )
+                    required = _required_by_level(levels, {**promises, **requirements})
+                    reports += search_levels(venue, required, seconds, seed)
+                elif requirements:
+                    raise BadInput(
+                        "--require applies only to generated scenes, which need --seconds above 0 and a database with the "
+                        "protocol of PostgreSQL or MySQL: remove it"
+                    )
         except (ClusterError, NetworkError) as error:
             raise RunFailed(str(error)) from error
     if not any(level.found for level in levels):
         raise BadInput(f"`transaction` of {database.client_kind.client_name} never succeeds: {levels[0].problem}")
-    if as_json:
-        click.echo(json.dumps([{**level._asdict(), "literature": level.literature} for level in levels], indent=2))
-    else:
+    if not as_json:
         _print(out, levels, interleavings.unsupported_steps)
         if explain:
             _print_interleavings(out)
+        print_reports(out, reports, seed)
+    saved = save_findings(results or Path("results"), short_name(name), reports)
+    if as_json:
+        generated = {report.level: {**asdict(report), "seed": seed} for report in reports}
+        fields = [
+            {**level._asdict(), "literature": level.literature, "generated": generated.get(level.name)}
+            for level in levels
+        ]
+        click.echo(json.dumps(fields, indent=2))
+    elif saved:
+        out.print("\nSaved:", *(f"  {path}" for path in saved), sep="\n", markup=False, soft_wrap=True)
     if directory:
-        _publish(directory, short_name(name), levels)
-    sys.exit(_conclude(levels).exit_code)
+        _publish(directory, short_name(name), levels, reports)
+    sys.exit(_conclude(levels, reports).exit_code)
 
 
-def _conclude(levels: Sequence[LevelResult]) -> CommandOutcome:
-    return conclude([*map(_tally, levels)] or [Tally("all levels")])
+def _required_by_level(levels: Sequence[LevelResult], promises: Mapping[str, str]) -> dict[str, str]:
+    spelled = {spell_level(level): model for level, model in promises.items()}
+    return {level.name: level_of_setting(level.name, spelled).level for level in levels if level.found}
 
 
-def _publish(directory: Path, name: str, levels: Sequence[LevelResult]) -> None:
+def _conclude(levels: Sequence[LevelResult], reports: Sequence[SceneReport] = ()) -> CommandOutcome:
+    return conclude([*map(_tally, levels), *map(_tally_of_scenes, reports)] or [Tally("all levels")])
+
+
+def _publish(directory: Path, name: str, levels: Sequence[LevelResult], reports: Sequence[SceneReport]) -> None:
     from rashomon.cli.output.ci import publish, publish_junit  # slow, and needed only with --results
-    from rashomon.harness.report.job_summary import JobSummary, SummaryRow
+    from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 
-    outcome = _conclude(levels)
+    outcome = _conclude(levels, reports)
     summary = JobSummary(f"rashomon isolation {name}", ("Level", "In the literature", "Inconclusive"))
     for level, tally in zip(levels, outcome.tallies, strict=False):
         cells = tally.name, level.literature if level.found else "", tally.doubt or ""
         summary.rows.append(SummaryRow(cells, tally.as_expected))
+    for report, tally in zip(reports, outcome.tallies[len(levels) :], strict=False):
+        summary.notes.append(report.sentence)
+        for proof in report.proofs:
+            lines = [*proof.as_columns(), "", *proof.reasons, proof.recurrence]
+            summary.sections.append(SummarySection(proof.headline, lines, case=tally.name))
     if levels:
         publish(summary, outcome, directory, {}, success="conclusive")
     publish_junit(summary, outcome, directory, name, "isolation")
 
 
+def _tally_of_scenes(report: SceneReport) -> Tally:
+    runs = [ExecutedRun("a scene", "violation", proof.headline, [proof.anomaly]) for proof in report.proofs]
+    rest = ExecutedRun("the scenes", "unknown" if report.doubt else "valid", report.sentence)
+    return Tally.of(f"generated scenes at {report.level}", Expectation(), runs or [rest])
+
+
 def _tally(level: LevelResult) -> Tally:
-    """Count the tests of a level. A conclusive test is valid, because no level is required to prevent an anomaly."""
+    """Count the fixed scenes of a level. A conclusive scene is valid, because these scenes only describe the level."""
     runs = [
         ExecutedRun(symbol, "unknown" if handling in ("unknown", "not tried") else "valid", _MEANINGS[handling])
         for symbol, handling in level.found.items()
@@ -142,6 +221,8 @@ def _find_system(name: str) -> ExternalSystem:
     except UnknownName as error:
         raise BadInput(str(error)) from error
     reject_ignored_keys(name)
+    if isinstance(system, DatabaseSystem):
+        system.has_links = False
     if system.methods is not None and "transaction" not in system.methods:
         raise BadInput(
             f"{system.client_kind.client_name} has no method `transaction(self, steps)`: add one that executes steps such as "

@@ -38,7 +38,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
     "explore": ("explore:explore_command", "Search for violations in many randomized runs, simulated or real."),
     "shrink": ("shrink:shrink_command", "Reduce a simulated run to a minimal one with the same violation."),
     "replay": ("replay:replay_command", "Repeat a run, on the same or another kind of cluster."),
-    "check-client": ("check_client:check_client_command", "Look for bugs in the client of an external system."),
+    "check-client": ("check_client:check_client_command", "Test a system description and its client."),
     "isolation": ("isolation:isolation_command", "Test which anomalies each isolation level of a database prevents."),
     "maelstrom": ("maelstrom.commands:maelstrom_command", "Test a program that speaks Maelstrom's protocol."),
     "selftest": ("selftest:selftest_command", "Test Rashomon itself: enable each seeded bug, and see if it is found."),

@@ -41,8 +41,11 @@ _PROMPT = re.compile(r"\s*(?:\S+ ){0,2}?\S*?(?:([>»]) *|(?:\]:?|[^\s#]#|[$%]) +
 _CONNECT = re.compile(r"(?i)(?:connect|open)(?: \S+){1,2}$")
 _ASKED_VALUE = re.compile(r"(?i)\s*[a-z ]*value ?[:>?] *(\S+)\s*")
 _INLINE_CODE = re.compile(r"`([^`]+)`")
-_OPEN_QUOTE = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^'"\\#]|(?<=\S)#)*+(?!(?<=\w)'\w)['"]""", re.DOTALL)
-"""Matches a command up to a quote that is never closed, unless that is an apostrophe or in a comment."""
+_OPEN_QUOTE = re.compile(r"""(?>(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^'"\\#]|(?<=\S)#)*)(?!(?<=\w)'\w)['"]""", re.DOTALL)
+"""Matches a command up to a quote that is never closed, unless that is an apostrophe or in a comment.
+
+The group is atomic, because the Python 3.11.2 of Debian 12 matches the equivalent `*+` wrongly.
+"""
 _MAX_LINES_OF_QUOTE = 40
 _VARIABLE = re.compile(r"(?!PATH=|HOME=|LD_)[A-Z_][A-Z\d_]*=(?:[^/$]|(?<=:)//)*")
 """Matches an assignment that can configure a program, but cannot select other code."""

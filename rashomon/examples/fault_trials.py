@@ -22,7 +22,6 @@ from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.response_patterns import is_of_command
 from rashomon.harness.systems.http.observed import ObservedResponse
 
-_NO_INTERRUPTION_SECONDS = 0.05
 _FAILOVER_SECONDS = 5.0
 """The limit for a store that starts quickly, and shows no sign of an election."""
 _AWAITED_FAILOVER_SECONDS = 15.0
@@ -57,8 +56,6 @@ class FaultTrials:
         """Whether another replica has taken writes without the victim."""
         self._serving = {*healthy.writers, *healthy.readers}
         """The replicas that have acknowledged a write or returned a value."""
-        self.measurements: list[tuple[str, str]] = []
-        """The title and the text of a line for each time that was measured."""
         self.responses = FaultResponses()
 
     def crash(self, victim: str, while_down: Callable[[Sequence[str], float], None], needs_failover: bool) -> None:
@@ -72,7 +69,6 @@ class FaultTrials:
                 writers = self._await_failover(victim, survivors, needs_failover)
                 while_down(writers, self._failover_seconds)
             sender.progress.begin(f"{victim} was killed, and is starting again")
-            began = self._begin_measuring()
         # A command may get its response from the victim through any replica, and may report a lost key like any error.
         self._may_lack_data = [victim] if sender.has_telling_errors else sender.replicas
         limit_seconds = max(sender.timings.cluster_limit(_RESTART_SECONDS), self._failover_seconds)
@@ -84,7 +80,6 @@ class FaultTrials:
             self._await_writer(victim, limit)
         self._latest = self._await_service(sender.replicas, limit)
         self._may_lack_data = {victim} - set(self._latest.readers)
-        self.measurements.append(("restart", self._describe_restart(victim, began)))
 
     def _let_followers_join(self) -> None:
         """Wait before the kill in a store that starts slowly. It may give new members their votes only after some time."""
@@ -114,27 +109,9 @@ class FaultTrials:
 
         writers = self._await_service(survivors, limit).writers
         if writers and self._first_writes:
-            first = min(self._first_writes, key=self._first_writes.__getitem__)
-            self._failover_seconds = self._first_writes[first] - began
+            self._failover_seconds = min(self._first_writes.values()) - began
             self._has_failed_over = True
-            text = f"{first} acknowledged a write {self._failover_seconds:.1f} s after {victim} was killed"
-            if self._failover_seconds < _NO_INTERRUPTION_SECONDS:
-                text = f"none seen: {first} still acknowledged writes when {victim} was killed"
-        else:
-            text = f"none within {timing.monotonic() - began:.0f} s after {victim} was killed"
-        self.measurements.append(("failover", text))
         return writers
-
-    def _describe_restart(self, victim: str, began: float) -> str:
-        times = self._first_writes if self._sender.settings.get("chooses_server") else self._first_responses
-        if victim not in times:
-            if not self._sender.is_running(victim):
-                return f"{victim} did not start again after a kill"
-            return f"{victim} did not respond within {timing.monotonic() - began:.0f} s of its start after a kill"
-        text = f"{victim} responded {times[victim] - began:.1f} s after it was started again"
-        reads = [read for read in self.responses.reads_after_restart if read.replica == victim]
-        is_serving = victim in (*self._latest.readers, *self._latest.writers)
-        return text if is_serving or not reads else f"{text}, with {reads[-1]}"
 
     def isolate(self) -> set[str]:
         """Cut all links between the replicas: first so that their requests fail at once, and then so that they time out.

@@ -23,6 +23,7 @@ from rashomon.examples.request_words import MARK_BY_PLACEHOLDER, has_json, place
 from rashomon.harness.errors import BadInput
 from rashomon.harness.pasted_text import (
     DASH_PROBLEM,
+    OPERATOR_LABEL,
     as_typed,
     has_typographic_dash,
     split_prompt,
@@ -43,6 +44,7 @@ ARGUMENTS_BY_LABEL = {
     "enqueue": ("key", "value"),
     "dequeue": ("key",),
 }
+OPERATOR_LINE = re.compile(rf"(?i)\s*({OPERATOR_LABEL}):")
 _QUEUE_LABELS = {"enqueue", "dequeue"}
 _ACKNOWLEDGMENT_LABEL = re.compile(r"(?i)(receive|reserve|n?ack\w*) *:")
 _REPEATABLE_LABELS = {"session", "setup"}
@@ -74,7 +76,7 @@ def _split_label(line: str) -> tuple[str, str]:
 def _lines_of(text: str) -> Iterator[_FileLine]:
     for number, line in joined_lines(as_typed(text), lambda line: bool(_split_label(line)[0])):
         label, request = _split_label(line)
-        if label or (request and not request.startswith(("#", "```"))):
+        if label or (request and not (request.startswith(("#", "```")) or OPERATOR_LINE.match(request))):
             yield _FileLine(number, label, request, without_list_mark(line) != line.strip())
 
 

@@ -66,8 +66,8 @@ class LearnedDescription:
     """A sentence that lists the requests of the experiments."""
     guesses: str = field(default="", kw_only=True)
     """The text of a file with the labelled lines, if they were guessed."""
-    measurements: list[tuple[str, str]] = field(default_factory=list, kw_only=True)
-    """The title and the text of a line for each thing that was measured."""
+    ports: list[int] = field(default_factory=list, kw_only=True)
+    """The port of each replica's clients."""
     failure: str = field(default="", kw_only=True)
     """Why no example works. There is no description then."""
 
@@ -120,6 +120,7 @@ def _failure(sender: ExampleSender, lesson: Lesson, error: BadInput) -> LearnedD
 def _find_requests(sender: ExampleSender, lines: LabelledLines) -> WorkingRequests:
     requests = RequestSearch(sender, lines).run()
     sender.is_set_up = True
+    sender.await_late_ports(requests.writer)
     if sender.examine_client(requests.section, requests.writer, requests.reader):
         return RequestSearch(sender, lines).run()
     return requests
@@ -193,23 +194,20 @@ def _experiment(
         *_setup_summary(sender),
         *_summary(operations, changes.left_out, meanings, role),
         *_unused_lines(lesson.lines, requests, role, roles.problem),
-        *([("no clients", f"{', '.join(auxiliaries)}: {_NO_CLIENTS}")] if auxiliaries else []),
         *sender.summary(),
-    ]
-    measurements = [
-        *sender.timings.summary(survey.writers, sender.replicas, sender.can_inject_faults),
-        *trials.measurements,
     ]
     learned = LearnedDescription(
         "".join(f"{line}\n" for line in lines),
         [f"{name:<13}{redact(text)}" for name, text in summary],
         meanings.problems,
         has_delete="delete" in operations,
+        ports=sender.ports,
         sent=redact(_describe_sent(sender)),
-        measurements=[(title, redact(text)) for title, text in measurements],
     )
     if lesson.lines.are_guessed:
         learned.guesses = format_file(_confirmed(sender, lesson.lines, requests, changes, role), lesson.credentials, {})
+    if sender.can_inject_faults and not meanings.problems:
+        sender.keep_cluster(len(survey.readers))
     return learned, requests.write if meanings.problems and not survey.is_replicated else None
 
 
@@ -294,8 +292,6 @@ def _summary(
     yield from ((f, _describe_request(operation.request)) for f, operation in operations.items())
     yield from ((f, f"left out: {reason}") for f, reason in left_out.items())
     is_queue = "dequeue" in operations
-    if is_queue:
-        yield "delivery", "at least once: duplicates and order are only measured"
     absence = "empty queue" if is_queue else "missing key"
     yield from ((absence, quote(entry.sample)) for entry in meanings.read.lists["missing"][:_MAX_QUOTED])
     refusals = [entry for operation in (meanings.read, meanings.write) for entry in operation.lists["refused"]]

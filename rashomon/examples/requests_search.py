@@ -118,7 +118,7 @@ class RequestSearch:
         writers = [attempt.replica for attempt in trial.attempts if attempt.outcome.type == "ok"]
         written_seconds = sender.timings.seconds
         if not sender.timings.first_write_seconds:
-            sender.progress.begin(f"no write has worked yet ({trial.attempts[0]})")
+            sender.progress.begin(f"no write has been read back yet ({trial.attempts[0]})")
         if not writers:
             return None
         trial.pause_seconds = self._pause_before_read(trial)

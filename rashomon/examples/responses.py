@@ -71,8 +71,6 @@ def survey_until_settled(sender: ExampleSender, section: dict[str, Any], is_queu
         timing.sleep(_PAUSE_SECONDS)
         oldest = [write for write in first.effective_writes if write.version == 1]
         latest = survey(sender, section, sender.replicas, next(versions), oldest)
-        if {read.replica for read in previous.failed_reads} & (set(latest.readers) - set(previous.readers)):
-            sender.timings.replicated_seconds = sender.timings.seconds
         both = previous + latest
         is_late = timing.monotonic() > deadline
         if latest.effective_writes:

@@ -10,12 +10,14 @@ from itertools import count, product
 from typing import Any, NamedTuple
 
 from rashomon.examples.forms import LearnedOperation, StoreForms
+from rashomon.examples.kept_cluster import KeptCluster, keep
 from rashomon.examples.lines import Candidate, LabelledLines, request_of
 from rashomon.examples.progress import Progress
 from rashomon.examples.timings import Timings
 from rashomon.faults import timing
 from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link, Mode, all_links
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.networks.namespaces import Namespaces
 from rashomon.harness.errors import BadInput
@@ -32,6 +34,7 @@ from rashomon.node.protocol import Outcome
 
 TIMEOUT_SECONDS = 2.0
 _PORT_SECONDS = 0.5
+_LATE_PORT_SECONDS = 15.0
 _FIRST_VALUE = 4_711_001
 
 
@@ -106,6 +109,10 @@ class ExampleSender:
             self.timings.started_seconds = self.timings.seconds
             yield
 
+    def keep_cluster(self, readers: int) -> None:
+        """Offer the cluster for further trials. Before its faults, it had that many `readers`."""
+        keep(KeptCluster(self._cluster, self.timings.first_write_seconds, readers))
+
     @property
     def can_inject_faults(self) -> bool:
         return not self._system.is_attached
@@ -152,9 +159,12 @@ class ExampleSender:
         return Counter(self._sent)
 
     @property
+    def ports(self) -> list[int]:
+        return list(self._port_by_replica.values())
+
+    @property
     def port(self) -> int | list[int]:
-        ports = list(self._port_by_replica.values())
-        return ports[0] if len(set(ports)) == 1 else ports
+        return self.ports[0] if len(set(self.ports)) == 1 else self.ports
 
     @property
     def settings(self) -> dict[str, Any]:
@@ -242,6 +252,22 @@ class ExampleSender:
         """Look for the ports again, because a replica may open them in any order. Return why a replica has ended, or None."""
         in_parallel(self._find_port, self.replicas)
         return next((death.sentence for death in self._cluster.deaths()), None)
+
+    def await_late_ports(self, writer: str) -> None:
+        """Look again at each replica that uses an unlikely port, if that may only be the first one to have responded."""
+        listening_ports = self._cluster.host.listening_ports
+
+        def may_be_late(replica: str) -> bool:
+            likeliest = self._likely_ports[replica][0]
+            if self._port_by_replica[replica] == likeliest:
+                return False
+            ports = listening_ports(replica)
+            self._find_port(replica)
+            return likeliest in ports or len(ports) < len(listening_ports(writer))
+
+        if self._port_by_replica[writer] == self._likely_ports[writer][0]:
+            limit_seconds = self.timings.cluster_limit(_LATE_PORT_SECONDS)
+            wait_until(lambda: not any(in_parallel(may_be_late, self.replicas)), limit_seconds, _PORT_SECONDS)
 
     def set_up(self, lines: LabelledLines, seconds: float) -> None:
         """Send the `setup` lines as a run does. Call this again while no write works.

@@ -1,14 +1,17 @@
-"""Learns the `sql` section of a description: each replica's port, which replicas take writes, and where a write appears."""
+"""Drafts the `sql` section and the roles of a description, from the replicas that take writes and where these appear."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from itertools import product
+from typing import Any, TypeVar
 
+from rashomon.examples.kept_cluster import KeptCluster, keep
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operation_errors import OperationError
@@ -26,6 +29,12 @@ _CONNECT_SECONDS = 2.0
 _PATIENCE_SECONDS = 15.0
 """How long the other replicas get after the last progress. Some of them may never serve SQL, or never get a write."""
 _PAUSE_SECONDS = 0.3
+_STATEMENT_OPTIONS = [
+    lookup | upsert
+    for lookup in ({}, {"lookup": "primary"})
+    for upsert in ({}, {"upsert": "native"}, {"upsert": "update-first"})
+]
+_Item = TypeVar("_Item")
 
 
 @dataclass
@@ -34,13 +43,14 @@ class SqlSurvey:
     """None for a replica that does not serve the data."""
     writers: list[str] = field(default_factory=list)
     has_writable_standbys: bool = False
-    has_one_server: bool = False
-    """Whether all writers lead to the same server, so that the others are proxies."""
+    routers: list[str] = field(default_factory=list)
     reason_by_excluded: dict[str, str] = field(default_factory=dict)
     separate: list[str] = field(default_factory=list)
     """The replicas that serve SQL, but have not got the writes."""
     product: str = ""
     levels: dict[str, str] = field(default_factory=dict)
+    options: dict[str, str] = field(default_factory=dict)
+    """The options that avoid the statements which the product rejects."""
 
 
 class _SystemWithoutPorts(ExternalSystem):
@@ -64,14 +74,38 @@ def survey_cluster(draft: str, likely_ports: Sequence[int], secrets: Mapping[str
         ports = stated.get(replica) or cluster.host.listening_ports(replica) or likely_ports[:1]
         return sorted(ports, key=lambda port: (port not in likely_ports, abs(port - likely_ports[0])))
 
+    began = time.monotonic()
     with cluster:
         cluster.begin_run("sql-survey", seed=0)
         prober = _Prober(system, cluster.replicas, secrets, cluster.ready_seconds)
         prober.find_ports(ports_of)
         try:
-            return prober.examine(likely_ports[0])
+            survey = prober.examine(likely_ports[0])
         finally:
             prober.drop_tables()
+        keep(KeptCluster(cluster, min(prober.connection_times) - began))
+        return survey
+
+
+def draft_roles(port_by_replica: Mapping[str, int | None], reached_by_writer: Mapping[str, list[str]]) -> SqlSurvey:
+    """Draft the roles from the servers that each writer's row has reached. The members are those of the best write."""
+    first = max(reached_by_writer, key=lambda writer: len(reached_by_writer[writer]))
+    members = reached_by_writer[first]
+    separate = [replica for replica, port in port_by_replica.items() if port and replica not in members]
+    if separate and len(members) == 1:  # the draft is for the cluster that the user has to complete
+        return SqlSurvey(dict(port_by_replica), sorted(reached_by_writer), separate=separate)
+    survey = SqlSurvey({name: port if name in members else None for name, port in port_by_replica.items()})
+    survey.separate = separate
+    survey.writers = sorted(writer for writer, reached in reached_by_writer.items() if reached == members)
+    reached_by_other = {name: set(reached_by_writer.get(name, members)) for name in members if name != first}
+    # A row from n4 is on n1 and n2, which do not exchange their own rows. If n4 shows one of those, it is their router.
+    # Otherwise they subscribe to n4.
+    are_separate = all(reached <= {name, first} for name, reached in reached_by_other.items())
+    if len(members) > 2 and are_separate and any(first in reached for reached in reached_by_other.values()):
+        survey.routers = [first]
+    else:
+        survey.has_writable_standbys = any(name in reached_by_writer for name in members if name not in survey.writers)
+    return survey
 
 
 class _Prober:
@@ -83,30 +117,31 @@ class _Prober:
         self._secrets = secrets
         self._ready_seconds = seconds
         self._port_by_replica: dict[str, int] = {}
+        self.connection_times: list[float] = []
         self._error_by_replica: dict[str, OperationError] = {}
 
-    def _call(self, replica: str, function: str, argument: str, port: int | None = None) -> Outcome:
+    def _call(self, replica: str, function: str, argument: str, port: int | None = None, **options: Any) -> Outcome:
         assert self._system.socket_path is not None
-        options = {"port": port or self._port_by_replica[replica], "secrets": self._secrets}
+        options |= {"port": port or self._port_by_replica[replica], "secrets": self._secrets}
         client = ExternalClient(self._system.socket_path, options=options)
         return call(client, replica, function, argument, _CONNECT_SECONDS if port else self._ready_seconds)
 
-    def _succeeds(self, replica: str, function: str, argument: str) -> bool:
-        outcome = self._call(replica, function, argument)
+    def _succeeds(self, replica: str, function: str, argument: str, **options: Any) -> bool:
+        outcome = self._call(replica, function, argument, **options)
         if outcome.type != "ok":
             self._error_by_replica[replica] = OperationError.parse(outcome.error or "")
         return outcome.type == "ok"
 
-    def _poll(self, replicas: Sequence[str], test: Callable[[str], bool]) -> list[str]:
-        """Return the replicas that pass a test, once all do or the others have had their time."""
-        passed: list[str] = []
+    def _poll(self, items: Sequence[_Item], test: Callable[[_Item], bool]) -> list[_Item]:
+        """Return the items that pass a test, once all do or the others have had their time."""
+        passed: list[_Item] = []
         deadline = time.monotonic() + self._ready_seconds
-        while (waiting := [replica for replica in replicas if replica not in passed]) and time.monotonic() < deadline:
-            if new := [replica for replica, is_ok in zip(waiting, in_parallel(test, waiting), strict=True) if is_ok]:
+        while (waiting := [item for item in items if item not in passed]) and time.monotonic() < deadline:
+            if new := [item for item, is_ok in zip(waiting, in_parallel(test, waiting), strict=True) if is_ok]:
                 passed += new
                 deadline = time.monotonic() + max(_PATIENCE_SECONDS, self._ready_seconds / 2)
             time.sleep(_PAUSE_SECONDS)
-        return [replica for replica in replicas if replica in passed]
+        return [item for item in items if item in passed]
 
     def find_ports(self, ports_of: Callable[[str], Sequence[int]]) -> None:
         began = time.monotonic()
@@ -120,6 +155,7 @@ class _Prober:
                 error = OperationError.parse(outcome.error or "")
                 if outcome.type == "ok":
                     self._port_by_replica[replica] = port
+                    self.connection_times.append(time.monotonic())
                     return True
                 if rank == 0 or error.name == LOGIN_REJECTED:
                     self._error_by_replica[replica] = error
@@ -146,46 +182,61 @@ class _Prober:
         )
 
     def examine(self, named_port: int) -> SqlSurvey:
-        """Write through each replica that is not read-only. The members are those that the best write reaches."""
+        """Write through each replica that is not read-only, beginning with the server of the URL."""
         servers = sorted(
             self._port_by_replica, key=lambda replica: (self._port_by_replica[replica] != named_port, replica)
         )
         reached_by_writer: dict[str, list[str]] = {}
-        for writer in self._writable(servers):
-            marker = f"rashomon-from-{writer}"
-            if self._succeeds(writer, "create_tables", marker):
-                reached = self._poll(servers, lambda replica: self._succeeds(replica, "require_tables", marker))  # noqa: B023
-                reached_by_writer[writer] = reached
+        writable = self._writable(servers)
+        while writable and not reached_by_writer:
+            reached_by_writer = self._trace_writes([writable.pop(0)], servers)
         if not reached_by_writer:
             raise BadInput(
                 f"no replica could create a table ({self._errors()}). The user of the URL needs the rights to create tables "
-                "and indexes, and to select, insert, update and delete"
+                "and indexes, and to select, insert, update and delete. Any statement of `--after-create` has to work too"
             )
-        first = max(reached_by_writer, key=lambda writer: len(reached_by_writer[writer]))
-        members = reached_by_writer[first]
-        survey = SqlSurvey({name: self._port_by_replica[name] if name in members else None for name in self._replicas})
-        survey.writers = sorted(writer for writer, reached in reached_by_writer.items() if reached == members)
-        survey.has_writable_standbys = any(name in reached_by_writer for name in members if name not in survey.writers)
-        survey.separate = [replica for replica in servers if replica not in members]
+        reached_by_writer |= self._trace_writes(writable, servers)
+        survey = draft_roles({name: self._port_by_replica.get(name) for name in self._replicas}, reached_by_writer)
         for replica in (replica for replica in self._replicas if replica not in servers):
             survey.reason_by_excluded[replica] = self._error_by_replica[replica].message
-        identities = {self._call(writer, "identity", "").result or writer for writer in survey.writers}
-        survey.has_one_server = len(identities) == 1
-        outcome = self._call(first, "promises", "one" if survey.has_one_server else "several")
-        if outcome.type != "ok" or not outcome.result[1]:
-            reason = outcome.error or "it rejects an UPDATE at every isolation level"
-            raise BadInput(f"{first} cannot run transactions: {reason}. Check the rights of the URL's user")
-        survey.product, survey.levels = outcome.result
+        self._draft_levels(survey)
         return survey
+
+    def _trace_writes(self, candidates: Sequence[str], servers: Sequence[str]) -> dict[str, list[str]]:
+        """Return the candidates that take a write, each with the servers on which its write appears."""
+        writers = [name for name in candidates if self._succeeds(name, "create_tables", f"rashomon-from-{name}")]
+        pairs = self._poll(
+            list(product(writers, servers)),
+            lambda pair: self._succeeds(pair[1], "require_tables", f"rashomon-from-{pair[0]}"),
+        )
+        return {writer: [server for server in servers if (writer, server) in pairs] for writer in writers}
+
+    def _draft_levels(self, survey: SqlSurvey) -> None:
+        """Keep the levels at which every statement works, with the first options that leave any."""
+        writer = survey.writers[0]
+        is_plain = len(survey.writers) == 1 and not survey.routers
+        outcome = self._call(writer, "promises", "plain" if is_plain else "other")
+        survey.product, promises = outcome.result if outcome.type == "ok" else ("", {})
+        for options in _STATEMENT_OPTIONS:
+            offered = (
+                level for level in promises if self._succeeds(writer, "try_statements", "", levels=[level], **options)
+            )
+            survey.levels = {level: promises[level] for level in offered}
+            if survey.levels:
+                survey.options = options
+                return
+        reason = outcome.error or self._error_by_replica[writer].message
+        raise BadInput(f"{writer} cannot run transactions: {reason}. Check the rights of the URL's user")
 
     def drop_tables(self) -> None:
         in_parallel(lambda pair: self._call(pair[0], "drop_tables", "", pair[1]), list(self._port_by_replica.items()))
 
     def _writable(self, servers: Sequence[str]) -> list[str]:
         """Return the replicas that are not read-only, as soon as there is one."""
-        deadline = time.monotonic() + self._ready_seconds
-        while not (found := [name for name in servers if self._call(name, "current_role", "").result == PRIMARY]):
-            if time.monotonic() > deadline:
-                raise ClusterError("every replica is read-only: add the step that makes one of them the primary")
-            time.sleep(_PAUSE_SECONDS)
-        return found
+        if found := wait_until(
+            lambda: [name for name in servers if self._call(name, "current_role", "").result == PRIMARY],
+            self._ready_seconds,
+            _PAUSE_SECONDS,
+        ):
+            return found
+        raise ClusterError("every replica is read-only: add the step that makes one of them the primary")

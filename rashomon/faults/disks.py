@@ -237,8 +237,8 @@ class DiskFull(FatalDiskFault):
 class SyncFails(FatalDiskFault):
     """Makes every sync (fsync) of a replica's disk fail with EIO.
 
-    A real replica loses the data of a failed sync at its next kill or exit, even if a later sync has succeeded. For an
-    external system, this needs `strace`. In a simulated cluster, some of that data may reach the disk.
+    A real replica loses the data of a failed sync at its next kill or exit, even if a later sync has succeeded. In a
+    simulated cluster, some of that data may reach the disk.
     """
 
     name = "sync-fails"

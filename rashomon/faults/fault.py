@@ -148,6 +148,8 @@ class RunContext:
     """Whether a power loss knows the bytes of each write. A built-in replica records only its syncs."""
     may_observe_roles: bool = field(default=False, kw_only=True)
     """Whether a real run finds the leader by the responses to its clients' writes, so that targets need no `leader_role`."""
+    has_promote_command: bool = field(default=False, kw_only=True)
+    """Whether the system's description has the key `promote`."""
 
     @property
     def cluster_kind(self) -> ClusterKind:

@@ -55,6 +55,8 @@ class PartialWrites(NamedTuple):
 
     states: StateChoice = "none"
     seed: str = ""
+    synced_names: tuple[str, ...] = ()
+    """A file whose name matches one of these patterns is spared."""
 
     def choose(self, name: str, synced_size: int, written_size: int) -> PartialFile | None:
         """Choose the state of a file that has grown since its last sync. None means that the whole append is lost."""

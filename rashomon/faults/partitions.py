@@ -16,7 +16,7 @@ from rashomon.faults.partition_options import PartitionOptions
 from rashomon.faults.probing import ExpectedPing, expect_failure, expect_lost_response, expect_ok, measure_links
 from rashomon.faults.services import every_link, services_of
 from rashomon.faults.sides import choose_sides, sides_problem
-from rashomon.faults.targets import choose_targets, named_containers, target_problem, with_roles
+from rashomon.faults.targets import choose_targets, named_containers, target_problem, with_roles, without_routers
 from rashomon.faults.traits import FaultTraits, MinorityState, TargetIsolation
 
 Groups = Sequence[Sequence[str]]
@@ -210,7 +210,8 @@ class Partition(Fault):
     `follower` then choose among the rest. If n2 is the leader above, it is alone on its side.
 
     The other shapes that split the cluster into two sides divide its current members. Each non-member, such as a spare
-    replica, is put on a random side. `bridge` and `ring` leave non-members connected.
+    replica, is put on a random side. `bridge` and `ring` leave non-members connected. A router reaches all sides, unless
+    the shape cuts off a target or the other replicas are too few.
 
     A Compose service as the `target` is isolated from all other containers, unless the shape is `one-way` or `clients`.
     `from` and `to` cut only one direction.
@@ -389,6 +390,8 @@ class Partition(Fault):
     def _choose_cut(self, context: FaultContext, rng: random.Random) -> Cut:
         replicas, shape = context.cluster.replicas, self.options.shape
         members = context.cluster.members()
+        if len(backends := without_routers(context.cluster, members)) >= _MIN_REPLICAS.get(shape, 2):
+            members = backends
         order = [replica for replica in rng.sample(replicas, len(replicas)) if replica in members]
         if shape in SHAPES_WITH_TARGET:
             chosen = choose_targets(self.options.target, context.cluster, rng, context.avoided_states)
@@ -399,7 +402,9 @@ class Partition(Fault):
                 links = links_between([[replica] for replica in replicas])
                 return self._one_way_cut(chosen.replicas, links)._replace(note=chosen.note)
             if shape == "partial":
-                return _partial_cut(chosen.replicas, replicas, rng)._replace(note=chosen.note)
+                backends = without_routers(context.cluster, replicas)
+                ends = backends if {*chosen.replicas} < {*backends} else replicas
+                return _partial_cut(chosen.replicas, ends, rng)._replace(note=chosen.note)
             alone = [[replica] for replica in chosen.replicas]
             rest = [replica for replica in replicas if replica not in chosen.replicas]
             return self._cut_between([*alone, rest], chosen.replicas, replicas)._replace(note=chosen.note)
@@ -414,7 +419,7 @@ class Partition(Fault):
             return Cut(links_between([first, second]), [*first, *second], description)
         divide = split_off_third if shape == "minority-third" else split
         smaller, larger = divide(members if shape == "halves" else order)
-        for spare in (replica for replica in replicas if replica not in members):
+        for spare in without_routers(context.cluster, (replica for replica in replicas if replica not in members)):
             rng.choice((smaller, larger)).append(spare)
         return self._cut_between([smaller, larger], smaller, replicas)
 

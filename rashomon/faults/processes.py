@@ -147,8 +147,9 @@ class Kill(ProcessFault):
                 f"{self.name}: the syncs of {run.system} can't be recorded in a {run.cluster} cluster: leave out `power`, "
                 "or use `cluster: local` with a built-in protocol or a system description that has `run` or `compose`"
             )
-        if self.options.power and run.has_containers and (problem := run.why_no_disk_errors()):
-            return f"{self.name}: containers can't lose power, because {problem}, or leave out `power`"
+        is_intercepted = run.can_trace_writes and not run.cluster_kind.is_simulated
+        if self.options.power and is_intercepted and (problem := run.why_no_disk_errors()):
+            return f"{self.name}: the replicas can't lose power, because {problem}, or leave out `power`"
         if self.options.power and run.lacks_sync_tracing:
             return (
                 f"{self.name}: the replicas of {run.system} were started without tracing their syncs: leave out `power`, "
@@ -182,7 +183,9 @@ class Kill(ProcessFault):
             injection.details["lost_bytes"] = dict(zip(injection.targets, lost, strict=True))
             if disks:
                 injection.details["lost_files"] = {name: disks.lost_bytes_by_file(name) for name in injection.targets}
+                injection.details["setup_files"] = {name: disks.setup_files(name) for name in injection.targets}
                 injection.details["partial_files"] = {name: disks.partial_files(name) for name in injection.targets}
+                injection.details["direct_files"] = {name: disks.direct_files(name) for name in injection.targets}
         if disks:
             injection.details[EVENT_FIELDS] = disks.describe_crash(injection.targets, written, self.options.power)
         yield from ()
@@ -202,6 +205,10 @@ class Kill(ProcessFault):
         ]
         left = []
         for row in rows:
+            if row["file"] in injection.details["setup_files"][row["replica"]]:
+                row["is_from_setup"] = True
+            if row["file"] in injection.details["direct_files"][row["replica"]]:
+                row["is_direct"] = True
             if part := injection.details["partial_files"][row["replica"]].get(row["file"]):
                 row.update(left=part.state, start=part.start, end=part.end)
                 if part.is_replacement:

@@ -66,8 +66,14 @@ class RealDisks(Protocol):
     def lost_bytes_by_file(self, replica: str) -> dict[str, int]:
         """Return the files that the replica's last power loss rolled back. Empty for a built-in replica."""
 
+    def setup_files(self, replica: str) -> list[str]:
+        """Return those of these files that had not changed since before the first request."""
+
     def partial_files(self, replica: str) -> dict[str, PartialFile]:
         """Return those of these files that it left partly written."""
+
+    def direct_files(self, replica: str) -> list[str]:
+        """Return those of these files that lost direct writes."""
 
     def begin_crash(
         self,

@@ -10,7 +10,8 @@
 
 For roles such as `leader`, the replicas are asked for their status when the fault is injected. If the membership can
 change, they are also asked for the members, because every keyword except `all` selects only members. All other choices
-depend only on the seed, except that a random choice passes over replicas that the fault cannot affect.
+depend only on the seed, except that a random choice passes over replicas that the fault cannot affect. A router is selected
+only by `all`, by its name and by its kind.
 """
 
 from __future__ import annotations
@@ -57,8 +58,9 @@ Status = dict[str, Any]
 
 LEADER = "leader"
 FOLLOWER = "follower"
+ROUTER = "router"
 AUXILIARY = "auxiliary"
-"""The key that marks the status of a replica that serves no clients. Such a replica is neither leader nor follower."""
+"""The key that marks the status of a router, or of a replica that only coordinates. It is neither leader nor follower."""
 
 
 class TargetOptions(FaultOptions):
@@ -240,7 +242,12 @@ def choose_targets(
     if target in parts.values():
         return _sample(cluster, [([replica for replica in parts if parts[replica] == target], 1)], rng, avoided)
     word, part = _split(target)
-    members = cluster.replicas if word == "all" else cluster.members()
+    fenced = getattr(cluster, "fenced", ())  # old primaries that stay down
+    members = (
+        tuple(replica for replica in cluster.replicas if replica not in fenced) if word == "all" else cluster.members()
+    )
+    if word != "all" and part is None:
+        members = without_routers(cluster, members)
     if part is not None and (instances := services.resolve(part)):
         members = instances
     elif part is not None:
@@ -258,6 +265,11 @@ def choose_targets(
     if not chosen.replicas:
         return replace(chosen, note=f"the members {' '.join(members)} are too few to have a minority")
     return chosen
+
+
+def without_routers(cluster: Cluster, replicas: Iterable[str]) -> tuple[str, ...]:
+    routers = getattr(cluster, "routers", ())
+    return tuple(replica for replica in replicas if replica not in routers)
 
 
 def _sample(
@@ -299,7 +311,9 @@ def candidates_of(target: str, cluster: Cluster, replicas: Sequence[str]) -> lis
     if names_role(target, cluster.replicas, map(cluster.part, replicas)):
         roles = _roles(_statuses(cluster, replicas))
         return [replica for replica in replicas if _has_role(roles.get(replica), word, cluster)]
-    return [replica for replica in replicas if target in ("one", replica, cluster.part(replica))]
+    if target == "one":
+        return list(without_routers(cluster, replicas))
+    return [replica for replica in replicas if target in (replica, cluster.part(replica))]
 
 
 def _has_role(role: str | None, word: str, cluster: Cluster) -> bool:

@@ -6,7 +6,10 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from typing import TypeVar
 
+POLL_SECONDS = 0.02
+_Result = TypeVar("_Result")
 _replacement: ContextVar[tuple[Callable[[], float], Callable[[float], object]] | None] = ContextVar(
     "clock", default=None
 )
@@ -22,6 +25,14 @@ def sleep(seconds: float) -> None:
     """Let time pass, like `time.sleep`. In a simulation, other events happen meanwhile, so hold no lock that they need."""
     replacement = _replacement.get()
     (time.sleep if replacement is None else replacement[1])(seconds)
+
+
+def wait_until(condition: Callable[[], _Result], timeout_seconds: float, poll_seconds: float = POLL_SECONDS) -> _Result:
+    """Wait until the condition returns a true value, or the time is up. Returns its last value."""
+    deadline = monotonic() + timeout_seconds
+    while not (result := condition()) and monotonic() <= deadline:
+        sleep(poll_seconds)
+    return result
 
 
 @contextmanager

@@ -19,7 +19,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-Category = Literal["link", "message", "packet", "crash", "restart", "pause", "clock", "disk", "membership", "client"]
+Category = Literal[
+    "link", "message", "packet", "crash", "restart", "pause", "clock", "disk", "membership", "promotion", "client"
+]
 NETWORK_CATEGORIES: tuple[Category, ...] = ("link", "message", "packet")
 
 MinorityState = Literal["isolated", "deaf", "mute"]
@@ -103,6 +105,7 @@ class FaultTraits:
     - `clock`: skews a replica's clock.
     - `disk`: degrades a disk while its replica keeps running.
     - `membership`: makes replicas join or leave the cluster.
+    - `promotion`: replaces the primary with a standby.
     - `client`: affects a client, and no replica.
     """
     target_state: Literal["down", "paused"] | None = None

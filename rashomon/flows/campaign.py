@@ -77,10 +77,9 @@ class FlowRules(WorkloadRules):
         in_options: dict[str, str],
         in_schedule: dict[str, str],
     ) -> dict[str, str]:
-        stated = {option: choice.options[option] for option in choice.stated if option in choice.options}
         times = sorted(stream.model_fields_set & {"every_seconds", "first_seconds"})
         in_times = dict.fromkeys(times, f"{_IN_FLOWS}: remove it")
-        return dict(_ignored_options(choice.fault, stated, run)) | in_schedule | in_times
+        return dict(_ignored_options(choice.fault, choice.named.stated_values, run)) | in_schedule | in_times
 
     def problem_of_client_check(self, system: str) -> str:
         return f"{system} has only flows, whose runs check their own requests: use `rashomon explore {system}`"

@@ -36,6 +36,7 @@ FAULTS = Registry(
         "join": "rashomon.faults.membership:Join",
         "leave": "rashomon.faults.membership:Leave",
         "replace": "rashomon.faults.membership:Replace",
+        "promote": "rashomon.faults.promotion:Promote",
         "packet-loss": "rashomon.faults.packets:PacketLoss",
         "packet-duplicate": "rashomon.faults.packets:PacketDuplicate",
         "packet-reorder": "rashomon.faults.packets:PacketReorder",

@@ -19,12 +19,14 @@ from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
 from rashomon.harness.checkers.result import CheckResult, Verdict, worst
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND, WAITED_FOR_DATA, Conditions
 from rashomon.harness.checkers.run.fault_evidence import UNTRACKED_FILES, FaultsChecker
+from rashomon.harness.checkers.run.liveness import Liveness
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_text import first_line
-from rashomon.harness.errors import EXIT_RUN_FAILED, most_severe_exit_code
+from rashomon.harness.errors import EXIT_INTERRUPTED, EXIT_RUN_FAILED, most_severe_exit_code
 from rashomon.harness.run_result import RunResult, describe_disqualification
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted, join_names
@@ -41,6 +43,7 @@ SetAside = Literal[
     "postponed",
     "missing",
     "untracked",
+    "accepted",
 ]
 SET_ASIDE: Final[dict[SetAside, str]] = {
     "operations": "too few operations succeeded",
@@ -54,6 +57,7 @@ SET_ASIDE: Final[dict[SetAside, str]] = {
     "postponed": "the result could be due to the load, and the budget left no time for a repeat",
     "missing": "data was missing again, and the run did not wait for it",
     "untracked": "a power loss could not roll back the data",
+    "accepted": "an accepted failed start kept the cluster from recovering",
 }
 """The only reasons for which a run without a verdict may be disregarded. Some randomized runs are bound to have them."""
 _SET_ASIDE_BY_CHECK: Final[dict[tuple[str, str | None], SetAside]] = {
@@ -61,6 +65,7 @@ _SET_ASIDE_BY_CHECK: Final[dict[tuple[str, str | None], SetAside]] = {
     (FaultsChecker.name, TEST_SOUND): "faults",
     (REQUIREMENTS, None): "limits",
 }
+_NEED_RECOVERY = (Liveness.name, Conditions.name, FaultsChecker.name)
 _ALL_RUNS = ""
 
 
@@ -75,7 +80,12 @@ def check_set_aside(check: CheckResult) -> SetAside | None:
 
 def run_set_aside(result: RunResult) -> SetAside | None:
     """Return the reason for which a run may be set aside. It must be the only kind of doubt about the run."""
-    reasons = [check_set_aside(check) for check in result.checks if check.verdict == "unknown"]
+    has_failed_start = any(damage.guarantee == REPLICAS_RECOVER for damage in result.accepted)
+    reasons: list[SetAside | None] = [
+        "accepted" if has_failed_start and check.checker in _NEED_RECOVERY else check_set_aside(check)
+        for check in result.checks
+        if check.verdict == "unknown"
+    ]
     is_sound = not (describe_disqualification(result) or result.tainted)
     return reasons[0] if result.verdict == "unknown" and is_sound and reasons and all(reasons) else None
 
@@ -236,12 +246,32 @@ class CommandOutcome(NamedTuple):
     def verdict(self) -> Verdict:
         return worst(tally.verdict for tally in self.tallies) if self.tallies else "unknown"
 
+    def describe_exit_code(self) -> str:
+        """Return a sentence that says why the command has its exit code."""
+        unexpected = [tally for tally in self.tallies if not tally.as_expected]
+        reasons = [f"{tally.name} {_describe_verdict(tally)}" for tally in unexpected or self.tallies]
+        if self.exit_code == EXIT_INTERRUPTED:
+            reasons = ["the command was interrupted"]
+        elif self.exit_code == EXIT_RUN_FAILED:
+            reasons = ["runs have failed"]
+        return f"Exit code {self.exit_code}, because {'; '.join(reasons).rstrip('.')}."
+
     def describe_set_aside(self) -> Iterator[str]:
         """Yield a sentence that counts the runs that were set aside, if there are any."""
         counts = sum((tally.set_aside for tally in self.tallies), Counter[SetAside]())
         if counts:
             reasons = (f"{counted(count, 'run')} because {SET_ASIDE[reason]}" for reason, count in counts.most_common())
             yield f"Set aside: {'; '.join(reasons)}."
+
+
+def _describe_verdict(tally: Tally) -> str:
+    if tally.verdict == "unknown":
+        return f"has the verdict unknown: {first_line(tally.reason)}"
+    if tally.verdict == "valid":
+        return "has no finding" if tally.as_expected else f"has no finding, but `expect` is {tally.expectation}"
+    if tally.as_expected:
+        return f"has only the anomalies that `expect` lists ({tally.expectation})"
+    return f"has a finding that neither `accept` nor `expect` covers{f': {tally.mismatch}' if tally.mismatch else ''}"
 
 
 def conclude(tallies: Sequence[Tally], interrupted: bool = False, error_code: int = 0) -> CommandOutcome:

@@ -27,6 +27,8 @@ _PROMPT = re.compile(
     re.VERBOSE,
 )
 _QUOTED_OR_DASH = re.compile(r"""'[^']*'|"[^"]*"|(?<!\S)#.*|(?<!\S)([\u2013\u2014\u2212]-?\w)""")
+OPERATOR_LABEL = r"(?:promote|rejoin)(?: +n[1-9]\d*)?"
+"""Matches the label of an operator's command, among start lines or examples."""
 DASH_PROBLEM = "an option begins with a typographic dash: write `-` or `--`"
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.history.counts import Counts, RunCounts
@@ -121,6 +122,8 @@ class Damage:
     """False if data was missing when the run stopped waiting for it, before `recovery_seconds` had passed."""
     met: Counts | None = field(default=None, compare=False)
     """What the faults behind the first finding have met. None without such faults, and in earlier versions."""
+    behaviors: list[Behavior] = field(default_factory=list, compare=False)
+    """What `accept` would have to cover for all these findings. Empty if no entry can accept one of them."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -182,6 +185,8 @@ class RunGuarantees:
     """What faults have to hit: `leader`, or each replica that may be the leader. Empty if nothing is required."""
     met: dict[str, Counts] = field(default_factory=dict)
     """For each kind of fault, what those with a measured effect have met. Earlier versions did not store it."""
+    accepted: list[AcceptedDamage] = field(default_factory=list)
+    """See `RunResult.accepted`."""
 
     def passed_kinds(self, guarantee: str) -> set[str]:
         """Return the kinds of fault under which the run is a conclusive repeat of a finding that it did not show."""
@@ -256,7 +261,7 @@ class RunResult:
     rests_on: str | None = None
     """A summary of the operations and faults that support a `valid` verdict. None for other verdicts."""
     caveats: list[str] = field(default_factory=list)
-    """Warnings about what the run did not test or could not show. Empty if the verdict is `violation`."""
+    """What `accept` has matched. Unless the verdict is `violation`, also what the run did not test or could not show."""
     headline: str = ""
     """A headline of a few words that says what happened in the run. Empty until the report is written."""
     question: str = ""
@@ -342,6 +347,8 @@ class RunResult:
     """The successful operations by role and kind, before, during and after each fault. None for scenarios, flows,
     interactive runs and earlier versions.
     """
+    accepted: list[AcceptedDamage] = field(default_factory=list)
+    """What the entries of `accept` have matched. It does not affect the verdict."""
 
     def __post_init__(self) -> None:
         if describe_disqualification(self):
@@ -355,6 +362,11 @@ class RunResult:
     def findings(self) -> list[Finding]:
         """The findings of all checkers."""
         return [finding for check in self.checks for finding in check.findings]
+
+    @property
+    def behaviors(self) -> list[Behavior]:
+        """What `accept` would have to cover, for those findings that an entry can accept."""
+        return [behavior for finding in self.findings if finding.diagnosis for behavior in finding.diagnosis.behaviors]
 
     @property
     def allowed(self) -> list[Finding]:

@@ -7,17 +7,20 @@ failure gives `unknown`.
 from __future__ import annotations
 
 import re
-from typing import NamedTuple
 
+# After a failed request, a new row with such a value is not compared, unless a serial trial has the value too.
 FAILURE_VALUE = re.compile(
     r"(?i)([\w.]+[._ ])?(cancell?ed|failed|failure|rejected|refused|declined|denied|error|conflict|aborted|void(ed)?)"
 )
+
+# Equal IDs of fewer than eight characters count as the same only in one column, and in the columns that are named after it or
+# its table. Primary keys of different lists may be equal by chance.
 PRIMARY_KEY = re.compile(r"(?i)id|_id|pk")
 
+# A recorded request may have had no effect if its response has one of these five signs, and no serial trial has.
 ERROR_KEY = re.compile(r"(?i)(user|field|validation)?_?err(ors?)?_?(message|msg|code)?")
 SUCCESS_KEY = re.compile(r"(?i)(is_?)?(ok|success(ful)?|succeeded|valid|accepted|applied|status|result)")
 FAILURE_WORD = re.compile(r"(?i)error|fail(ed|ure)?|invalid|denied|rejected|refused|declined")
-
 ERROR_CLASS = re.compile(
     r"(?!btn|button|text-|bg-)([a-z]+[_-]+)*(errors?(list|note|[_-][a-z]+)?|is-invalid|alert-(danger|warning))"
 )
@@ -27,6 +30,8 @@ REFUSAL_WORD = re.compile(
     r"|stale|retry|another (?:user|process|request)|in the meantime|not (?:allowed|available|enough|found|saved|valid))\b"
 )
 
+# A recorded logout is not replayed, and a login is tested only if it inserts a compared row. The time that a login stores
+# first is not compared. The report lists all of these.
 SESSION_DELETION = re.compile(r"DELETE \S*/(sessions?|login|auth|token)(/current)?/?|POST \S*/session\?_method=delete")
 # These patterns match the words of a route, joined by spaces.
 LOGOUT = re.compile(r"\b(log ?(out|off)|sign ?out)( (php|json|aspx?|do|all|user|mutation|method delete))?$")
@@ -35,50 +40,3 @@ PASSWORD_LOGIN = re.compile(r"\b((log|sign) ?[io]n|authenticat\w+|auth with|jwt)
 SIGNS_OBJECT = re.compile(r"\b(?!(user|account|session|auth|tenant|org)s?\b)\w+ id sign ?(in|out)$")
 """Such as `POST /tools/7/sign-out`, which lends a tool."""
 ACCOUNT_CHANGE = re.compile(r"\b(regist\w+|sign ?up|reset|change|forgot|settings)\b")
-
-
-class WordRule(NamedTuple):
-    """Documents the effect of some of the patterns above."""
-
-    subject: str
-    effect: str
-    pattern_by_place: dict[str, re.Pattern[str]]
-
-
-WORD_RULES = (
-    WordRule(
-        "Records of a failure",
-        "After a failed request, a new row with such a value is not compared, unless a serial trial has the value too.",
-        {"value": FAILURE_VALUE},
-    ),
-    WordRule(
-        "Short IDs",
-        "Equal IDs of fewer than eight characters count as the same only in one column, and in the columns that are named "
-        "after it or its table. Primary keys of different lists may be equal by chance.",
-        {"primary key": PRIMARY_KEY},
-    ),
-    WordRule(
-        "Refusals",
-        "A recorded request may have had no effect if its response has such a sign, and no serial trial has.",
-        {
-            "text": REFUSAL_WORD,
-            "HTML class": ERROR_CLASS,
-            "JSON error": ERROR_KEY,
-            "JSON status": SUCCESS_KEY,
-            "its value": FAILURE_WORD,
-        },
-    ),
-    WordRule(
-        "Logins and logouts",
-        "A recorded logout is not replayed, and a login is tested only if it inserts a compared row. The time "
-        "that a login stores first is not compared. The report lists all of these.",
-        {
-            "logout": LOGOUT,
-            "logout by deletion": SESSION_DELETION,
-            "login": LOGIN,
-            "login with a password": PASSWORD_LOGIN,
-            "no login": ACCOUNT_CHANGE,
-            "neither": SIGNS_OBJECT,
-        },
-    ),
-)

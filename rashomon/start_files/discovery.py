@@ -44,14 +44,17 @@ class Discovery(NamedTuple):
     """See `ChangedPaths.outputs`."""
 
 
-def discover(file: Path, pasted: Sequence[PastedLine], project: Path) -> Discovery:
-    """Try the lines of `file` in the directory `project`. Raises `ClusterError` with the line that has failed."""
+def discover(file: Path, pasted: Sequence[PastedLine], project: Path, client_port: int | None = None) -> Discovery:
+    """Try the lines of `file` in the directory `project`. Raises `ClusterError` with the line that has failed.
+
+    A `client_port` and its counterparts get time to open, even if the replicas are idle.
+    """
     notices = WaitNotices()
     lessons = Lessons(list(pasted))
 
     def run_trial(hidden: Collection[Path]) -> LinesTrial:
         while True:
-            trial = LinesTrial(file, project, hidden, lessons)
+            trial = LinesTrial(file, project, hidden, lessons, client_port)
             with suppress(NewLesson):
                 trial.run(notices)
                 return trial

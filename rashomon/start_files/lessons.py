@@ -16,6 +16,8 @@ class Lessons:
     lines: list[PastedLine]
     late: set[int] = field(default_factory=set)
     """The replicas' lines that end some time after their server listens."""
+    endless: set[str] = field(default_factory=set)
+    """The replicas' lines, without their numbers, that keep a program next to their servers running."""
     temporary: set[int] = field(default_factory=set)
     """The steps that start a server and stop it again."""
     held: set[int] = field(default_factory=set)

@@ -41,6 +41,9 @@ class TrialProcesses:
         child = self._children.get(replica)
         return find_server(child.pid, self._inodes(replica)) if child else None
 
+    def programs(self, replica: str) -> set[str]:
+        return set(map(replica_processes.executable_of, self.servers(replica)))
+
     def cpu_seconds(self, replicas: Collection[str]) -> float:
         return sum(replica_processes.cpu_seconds(pid) for replica in replicas for pid in self.pids(replica))
 

@@ -11,7 +11,14 @@ from typing import NamedTuple
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats.text import open_text
-from rashomon.harness.pasted_text import DASH_PROBLEM, as_typed, has_typographic_dash, split_prompt, without_list_mark
+from rashomon.harness.pasted_text import (
+    DASH_PROBLEM,
+    OPERATOR_LABEL,
+    as_typed,
+    has_typographic_dash,
+    split_prompt,
+    without_list_mark,
+)
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.description import PROGRAM_SUFFIXES
 from rashomon.harness.systems.start_lines.commands import commands_of, first_command_of, syntax_error_of
@@ -24,7 +31,7 @@ _COMPOSE_SUFFIXES = (".yml", ".yaml", ".json")
 _DOCUMENT_SUFFIXES = (".md", ".markdown", ".rst", ".adoc", ".html")
 _PROCESS_NAME = re.compile(r"[\w.-]+:(?!//|:)\s*")
 AFTER_EACH_START = "after each start"
-_LABEL = re.compile(rf"({AFTER_EACH_START}|restart +n\d+):\s*", re.IGNORECASE)
+_LABEL = re.compile(rf"({AFTER_EACH_START}|restart +n\d+|{OPERATOR_LABEL}):\s*", re.IGNORECASE)
 _CONTINUATION = re.compile(r"\\[ \t]*$")
 _BACKGROUND = re.compile(r"(?<![&\\])\s*&$")
 _USE_OF_LAST_JOB = re.compile(r"[^;&'{\n]*\$(?:!|\{!\})|\s*disown\b")
@@ -60,7 +67,7 @@ class PastedLine(NamedTuple):
     is_named: bool = False
     """Whether the line has a process name, as in a Procfile."""
     label: str = ""
-    """`after each start`, or for example `restart n1`. A line with a label has no place in the order of the lines."""
+    """For example `after each start`, `restart n1` or `promote`. Such a line has no place in the order of the lines."""
     uses_last_job: bool = False
     """Whether the line ends with a command that expects it to have set `$!`."""
 

@@ -20,18 +20,19 @@ from pathlib import Path
 from typing import NoReturn
 
 from rashomon.faults.cluster import ClusterError, NetworkError
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters import failed_starts, replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.private_views.views import STEPS
-from rashomon.harness.clusters.waiting import WaitNotices, wait_until
+from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.spec.run import MAX_REPLICAS
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.start_lines.commands import commands_of
 from rashomon.harness.systems.start_lines.env_file import read_env_file
-from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, replica_lines
+from rashomon.harness.systems.start_lines.lines import StartLine, counterpart, ports_by_replica, replica_lines
 from rashomon.harness.systems.start_lines.scripts import LineScript, line_programs
 from rashomon.harness.systems.start_lines.system import as_own_user
 from rashomon.harness.systems.system import System
@@ -94,7 +95,11 @@ class _UnknownSystem(System):
 class LinesTrial:
     """One start of all lines. Each line starts as the next replica, and gives that name back if it is a step."""
 
-    def __init__(self, file: Path, project: Path, hidden: Collection[Path], lessons: Lessons) -> None:
+    def __init__(
+        self, file: Path, project: Path, hidden: Collection[Path], lessons: Lessons, client_port: int | None
+    ) -> None:
+        """`client_port` is the port that the user's examples name for one of the replicas."""
+        self._client_port = client_port
         pasted = lessons.lines
         self.hidden = hidden
         self.lines: list[StartLine] = []
@@ -174,6 +179,9 @@ class LinesTrial:
         self._wait(self._settles_idly, LINE_SECONDS)
         self._reject_stopped_servers()
         self._wait_for_joins()
+        if self._client_port:
+            self._await_client_ports(self._client_port)
+        self._forget_closed_ports()
         self._reject_builds()
         for replica in self._pasted_by_replica:
             for files in map(replica_processes.output_files, self._processes.servers(replica)):
@@ -276,7 +284,10 @@ class LinesTrial:
             )
         self._pasted_by_replica[replica] = pasted
         self._position_by_replica[replica] = self._position
-        self._settle(_LINE_SETTLE_SECONDS)
+        began = time.monotonic()
+        self._wait(partial(self._settles_idly, _LINE_SETTLE_SECONDS, [replica]), LINE_SECONDS / 2)
+        if len(self.lines[-1].ports) > 1:
+            self.longest_seconds = max(self.longest_seconds, start_seconds + time.monotonic() - began)
         if not pasted.is_named:
             self._await_end_of_line(replica)
         if self._reject_uses(replica, pasted).has_used_directory:
@@ -319,9 +330,13 @@ class LinesTrial:
         script = self._script
         began = time.monotonic()
         is_late = self._position in self._lessons.late
-        while (is_late or self._processes.is_busy(replica)) and time.monotonic() - began < LINE_SECONDS:
+        words = re.sub(r"\d+", "", self.lines[-1].run)
+        while is_late or (words not in self._lessons.endless and self._processes.is_busy(replica)):
             if self._wait(lambda: script.has_ended, _LINE_SETTLE_SECONDS):
                 self.longest_seconds += time.monotonic() - began
+                break
+            if time.monotonic() - began > LINE_SECONDS:
+                self._lessons.endless.add(words)
                 break
         if script.has_ended and not self.lines[-1].is_background:
             self.lines[-1] = self.lines[-1].model_copy(update={"background": True})
@@ -539,11 +554,40 @@ class LinesTrial:
             # A line that starts a held replica again is recognized by its port, so it must be able to bind that.
             self._network.wire.assign_ports({replica: ports[replica] for replica in ports.keys() - self._held.keys()})
 
-    def _settles_idly(self) -> bool:
-        """Let the ports settle, and return whether the replicas were nearly idle meanwhile."""
-        before = self._processes.cpu_seconds(self._pasted_by_replica)
-        self._settle(_CLUSTER_SETTLE_SECONDS)
-        return self._processes.cpu_seconds(self._pasted_by_replica) - before < _BUSY_CORES * _CLUSTER_SETTLE_SECONDS
+    def _settles_idly(self, seconds: float = _CLUSTER_SETTLE_SECONDS, replicas: Collection[str] = ()) -> bool:
+        """Let the ports settle, and return whether the `replicas`, or else all, were nearly idle meanwhile."""
+        replicas = replicas or self._pasted_by_replica
+        before = self._processes.cpu_seconds(replicas)
+        self._settle(seconds)
+        return self._processes.cpu_seconds(replicas) - before < _BUSY_CORES * seconds
+
+    def _await_client_ports(self, port: int) -> None:
+        """Wait until a replica listens on `port`, and each replica with the same program on its counterpart."""
+        began = time.monotonic()
+
+        def find_owner() -> str | None:
+            if self._add_new_ports():
+                self.longest_seconds = max(self.longest_seconds, time.monotonic() - began)
+            return next((name for name, ports in ports_by_replica(self.lines).items() if port in ports), None)
+
+        def have_counterparts(owner: str) -> bool:
+            ports = ports_by_replica(self.lines)
+            lacking = (name for name in ports if not counterpart(port, ports[owner], ports[name]))
+            return all(self._processes.programs(name) != self._processes.programs(owner) for name in lacking)
+
+        if self._wait(lambda: bool(find_owner()), LINE_SECONDS):
+            self._wait(lambda: have_counterparts(find_owner() or ""), LINE_SECONDS / 2)
+
+    def _forget_closed_ports(self) -> None:
+        """Leave out ports such as that of a first transfer of data, for which a run might wait in vain."""
+        for replica, index in replica_lines(self.lines).items():
+            line = self.lines[index]
+            open_ports = self._processes.ports_of(replica, self._pasted_by_replica[replica])
+            if ports := [port for port in line.ports if port in open_ports]:
+                late = [port for port in ports if port in line.late_ports]
+                self.lines[index] = line.model_copy(
+                    update={"ports": ports, "late_ports": late if late != ports else []}
+                )
 
     def _add_new_ports(self) -> bool:
         """Add the ports that replicas have opened to their lines, and return whether there were any."""
@@ -555,7 +599,9 @@ class LinesTrial:
                     if shared := new_ports.intersection(ports):
                         problem = f"listens on port {min(shared)}, as line {self._pasted_by_replica[other].number} does"
                         self._errors.fail(replica, pasted, f"{problem}: give each replica its own ports")
-                self.lines[index] = line.model_copy(update={"ports": sorted([*line.ports, *new_ports])})
+                late_ports = [*line.late_ports, *new_ports] if index < len(self.lines) - 1 else []
+                all_ports = sorted([*line.ports, *new_ports])
+                self.lines[index] = line.model_copy(update={"ports": all_ports, "late_ports": late_ports})
                 return True
         return False
 

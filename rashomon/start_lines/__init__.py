@@ -21,7 +21,7 @@ unchanged. Programs see 127.0.0.1 as their peer, which servers such as Redis req
 
 **A replica's directory is the upper layer of its overlay mounts.** Nothing is copied, and the directory holds exactly what the
 replica has written, so wipes, damaged files and power loss work on it as usual. Replicas therefore do not see each other's
-files. The overlay of `simulation/virtual_time/` does not fit, because it needs ptrace, which strace already uses.
+files. The overlay of `simulation/virtual_time/` does not fit, because it needs ptrace, which is slow.
 
 **Syncs do not reach the disk.** Otherwise the kernel would sync the whole disk at every kill, which takes seconds on a busy
 machine. A simulated power loss depends only on the order of the calls, as for built-in replicas, whose files are in memory.

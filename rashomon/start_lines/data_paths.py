@@ -13,6 +13,8 @@ from rashomon.harness.clusters.private_views.placeholders import is_untouched_pl
 _INSTALLED = ("/usr/bin", "/usr/lib", "/usr/libexec", "/usr/sbin")
 _CACHE_MARKER = "CACHEDIR.TAG"
 """The file with which build tools such as Cargo mark their directories."""
+_BYTECODE = "__pycache__"
+"""Any Python program may write there, including the one with which Rashomon runs a step."""
 
 
 @dataclass
@@ -44,6 +46,8 @@ class ChangedPaths:
 def _compare(copies: Path, directory: Path, hidden: Collection[Path]) -> Iterator[tuple[Path, Path]]:
     """Yield each entry of an upper layer with its real path, except for the directories that exist on both sides."""
     for copy in copies.iterdir():
+        if copy.name == _BYTECODE:
+            continue
         real = directory / copy.name
         if real in hidden or copy.is_symlink() or not (copy.is_dir() and real.is_dir()):
             yield copy, real

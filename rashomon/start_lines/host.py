@@ -21,6 +21,7 @@ from rashomon.secrets.redact import redact
 from rashomon.start_lines.data_paths import ChangedPaths
 from rashomon.start_lines.network import SharedLocalhost
 from rashomon.start_lines.restart_lines import RestartLines
+from rashomon.start_lines.steps import Neighbors
 
 _MAX_LISTED = 5
 
@@ -61,6 +62,9 @@ class LineProcesses(Processes):
     def after_first_start(self, replica: str, ports: Collection[int], seconds: float) -> None:
         """Look at a replica that has taken `seconds` to listen on one of its ports."""
         self._restart_lines.record_first_start(replica, ports, seconds)
+
+    def neighbors(self, replicas: Collection[str]) -> Neighbors:
+        return Neighbors(self.children, replicas, self._disks.sync_local_files)
 
     def cpu_seconds(self, replica: str) -> float:
         child = self._running(replica)

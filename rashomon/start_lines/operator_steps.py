@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Mapping
-from contextlib import closing, nullcontext
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, contextmanager, nullcontext
 from functools import partial
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.restarts import Shutdown
 from rashomon.faults.scripts import ScriptResult
+from rashomon.faults.timing import POLL_SECONDS
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
-from rashomon.harness.clusters.waiting import POLL_SECONDS
+from rashomon.harness.clusters.replicas import ScriptStep
 from rashomon.harness.systems.death import Death
-from rashomon.harness.systems.place import Place
+from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.start_lines.lines import RESTART_ADVICE
 from rashomon.harness.systems.system import System
 from rashomon.start_lines.network import SharedLocalhost
@@ -71,6 +72,14 @@ class OperatedReplicas(OrderedReplicas):
             self._expects_failure = True
         super()._start_again(replica)
         self._begin_step(replica)
+
+    @contextmanager
+    def as_step(self, programs: Programs, command: str, replica: str, primary: str) -> Iterator[ScriptStep]:
+        """A command such as `pg_ctl promote` needs the files and the processes of the running replicas."""
+        running = [name for name in self.names if self.state(name) == "up"]
+        programs = self._lines_system.programs_after_start(self.places[replica], command, primary)
+        with closing(self._line_host.neighbors(running)) as neighbors:
+            yield ScriptStep(neighbors.given_to(programs), neighbors.serve)
 
     # The step after each start
 

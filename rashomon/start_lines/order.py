@@ -1,7 +1,7 @@
 """Starts the replicas of start lines in their order, and runs the steps of the set-up between them.
 
-Replicas that restart together keep that order, and the pauses between their lines. Other steps are not repeated. The next
-line starts when the earlier replicas listen, or seem to wait for it.
+Replicas that restart together keep that order, even with `start_together`, and the pauses between their lines. Other steps
+are not repeated. The next line then starts when the earlier replicas listen on any port, or seem to wait for it.
 """
 
 from __future__ import annotations
@@ -18,9 +18,10 @@ from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.scripts import ScriptResult
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.replicas import ReplicaSet
-from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.errors import NOTICES
 from rashomon.harness.systems.death import last_lines, last_output_of
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.start_lines.lines import StartLine, latest_start_of, replica_lines, start_groups
@@ -31,7 +32,7 @@ from rashomon.harness.text import shorten
 from rashomon.secrets.redact import redact
 from rashomon.start_lines.host import LineProcesses
 from rashomon.start_lines.network import SharedLocalhost
-from rashomon.start_lines.steps import HeldReplica, Neighbors
+from rashomon.start_lines.steps import HeldReplica
 
 RETRY_SECONDS = 0.5
 """The pause before a failed step is repeated. A step such as a join fails until the replicas before it are ready."""
@@ -99,6 +100,9 @@ class OrderedReplicas(ReplicaSet):
                 else:
                     self._run_step(index, running=list(replica_lines(lines[:index])))
             self._await_servers()
+        # Ports are only counted, because one such as ZooKeeper's for its followers opens at whichever replica leads.
+        expected = sum(len(line.ports) for line in lines)
+        self._wait(lambda: sum(len(self._open_ports(name)) for name in self.names) >= expected, self._port_seconds)
 
     def start_all_empty(self) -> None:
         in_parallel(self.kill, self.names)
@@ -129,11 +133,7 @@ class OrderedReplicas(ReplicaSet):
 
     def _wait_for_turn(self, replica: str) -> None:
         """Wait until the earlier replicas that are starting listen or are idle, and for the pauses after the last of them."""
-        description = self._lines_system.description
-        groups = start_groups(description.start, description.start_together)
-        index_by_replica = replica_lines(description.start)
-        earlier = [name for name in self.names if groups[index_by_replica[name]] < groups[index_by_replica[replica]]]
-        starting = [name for name in earlier if name in self._queued or self._keeps_turn(name)]
+        starting = [name for name in self._earlier(replica) if name in self._queued or self._keeps_turn(name)]
         self._predecessors[replica] = starting
         longest_wait = len(starting) * self.ready_seconds
         wait_until(
@@ -198,8 +198,18 @@ class OrderedReplicas(ReplicaSet):
         return lines[index_by_replica[first] + 1 : index_by_replica[last]]
 
     def _is_listening(self, replica: str) -> bool:
-        ports = self._lines_system.line_of(replica).ports
-        return any(listener.port in ports for listener in self._network.listeners(replica))
+        return not self._open_ports(replica).isdisjoint(self._lines_system.line_of(replica).ports)
+
+    def _open_ports(self, replica: str) -> set[int]:
+        """Return the ports on which a replica listens, without those that the kernel has chosen."""
+        stated, random = self._lines_system.line_of(replica).ports, self._network.random_ports(replica)
+        ports = (listener.port for listener in self._network.listeners(replica))
+        return {port for port in ports if port in stated or port not in random}
+
+    @property
+    def _port_seconds(self) -> float:
+        """How long to wait for a further port. It may never open, so this wait is no error."""
+        return self.ready_seconds / 2
 
     # The first start
 
@@ -233,10 +243,19 @@ class OrderedReplicas(ReplicaSet):
             ports = self._lines_system.line_of(replica).ports
             problem = f"did not listen on port {' or '.join(map(str, ports))}"
             self._wait_for_start(replica, partial(self._is_listening, replica), problem, "correct its `ports`")
+            self._await_other_ports(replica)
             seconds = timing.monotonic() - began_at
             self._record_start(seconds)
             self._line_host.after_first_start(replica, ports, seconds)
             del self._start_times[replica]
+
+    def _await_other_ports(self, replica: str) -> None:
+        awaited = self._lines_system.line_of(replica).awaited_ports
+        if not self._wait(lambda: awaited <= self._open_ports(replica), self._port_seconds):
+            closed = sorted(awaited - self._open_ports(replica))
+            NOTICES.warning(
+                "%s has not opened all its `ports`: if it needs later lines, add `late_ports: %s`", replica, closed
+            )
 
     def _wait_for_start(self, replica: str, condition: Callable[[], bool], problem: str, advice: str) -> None:
         def is_met() -> bool:
@@ -270,7 +289,7 @@ class OrderedReplicas(ReplicaSet):
         system = self._lines_system
         place = self.places[self.names[0]]
         command = self._script(index).write(system.description.start[index].run, saves_state=True)
-        with closing(Neighbors(self._line_host.children, running)) as neighbors:
+        with closing(self._line_host.neighbors(running)) as neighbors:
             programs = neighbors.given_to(system.programs_of(command, place.shared))
 
             def has_ended() -> bool:

@@ -15,12 +15,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters import replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.executables.listening_ports import read_listeners
 from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY
 from rashomon.harness.clusters.private_views.views import STEPS
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.start_lines.scripts import LineScript
 from rashomon.secrets.redact import redact
@@ -66,7 +66,7 @@ class OfflineStarts:
 
         try:
             seconds = self.first_start_seconds + _EXTRA_SECONDS
-            wait_until(lambda: child.poll() is not None or server() is not None, seconds, poll_seconds=0.05)
+            wait_until(lambda: child.poll() is not None or server(), seconds, poll_seconds=0.05)
             return server()
         finally:
             self.children.kill(name)

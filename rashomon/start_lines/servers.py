@@ -27,10 +27,16 @@ class ListeningProcess(NamedTuple):
     environment: Mapping[str, str]
     outputs: Collection[Path]
     """The files that receive its output, directly or through a program such as `tee`."""
+    user: int | None = None
+    """The ID of its user, if that is not Rashomon's."""
 
     @property
     def script(self) -> str:
-        return f"cd {shlex.quote(self.directory)} && {shlex.join(self.arguments)}"
+        """A script that starts it. A server may have left the directory in which it began, as PostgreSQL does."""
+        prefix = [] if self.user is None else ["setpriv", "--reuid", str(self.user)]
+        command = shlex.join([*prefix, *self.arguments])
+        directories = dict.fromkeys([self.directory, self.environment.get("PWD", self.directory)])
+        return " || ".join(f"(cd {shlex.quote(directory)} && {command})" for directory in directories)
 
     @property
     def has_title(self) -> bool:
@@ -80,4 +86,5 @@ def find_server(supervisor: int, inodes: Collection[int]) -> ListeningProcess | 
         if files.get(0, "").startswith("pipe:") and files[0] in outputs:
             outputs.update(files.values())
     directory, environment = replica_processes.directory_of(pid), replica_processes.environment_of(pid)
-    return ListeningProcess(arguments, directory, environment, set(map(Path, outputs)))
+    user = replica_processes.other_user_of(pid)
+    return ListeningProcess(arguments, directory, environment, set(map(Path, outputs)), user)

@@ -7,7 +7,7 @@ import os
 import re
 import secrets
 import socket
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -21,7 +21,7 @@ from rashomon.harness.clusters.executables.listening_ports import read_listeners
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.start_lines.scripts import LIBRARY, RUN_FILE, SHELL_DIRECTORY, LineScript
 from rashomon.start_lines.executables.borrowed_files import ReplicaView
-from rashomon.start_lines.executables.neighbors import MAX_MESSAGE_BYTES, ReplicaUsage
+from rashomon.start_lines.executables.neighbors import MAX_MESSAGE_BYTES, SYNC, ReplicaUsage
 from rashomon.start_lines.executables.stand_ins import ReplicaProcess
 
 _EXECUTABLES = Path(__file__).resolve().with_name("executables")
@@ -46,13 +46,15 @@ def is_own_process(pid: int) -> bool:
 class Neighbors:
     """Gives one line the files and the processes of some running replicas, with `executables/neighbors.py`."""
 
-    def __init__(self, children: Children, replicas: Collection[str]) -> None:
+    def __init__(self, children: Children, replicas: Collection[str], sync: Callable[[], None] = lambda: None) -> None:
+        """`sync` is called when the line syncs a replica's file, or a whole file system."""
         self.signalled: set[str] = set()
         """The replicas to which the line has sent a signal."""
         self.usage: ReplicaUsage | None = None if replicas else ReplicaUsage({}, "", False)
         """What the line has done to the replicas. It is set when the line has ended, or `detach` has taken effect."""
         self._children = children
         self._replicas = replicas
+        self._sync = sync
         self._config = children.directory.resolve() / SHELL_DIRECTORY / f"neighbors-{secrets.token_hex(8)}"
         self._stack = ExitStack()
         self._descriptors: list[int] = []
@@ -75,21 +77,29 @@ class Neighbors:
             with suppress(OSError):  # it has just exited, which the caller is about to notice
                 config["replicas"].append(self._view_of(replica))
                 config["processes"] += self._processes_of(replica)
+        self._config.parent.mkdir(mode=0o700, exist_ok=True)
         self._config.write_text(json.dumps(config), "ascii")
         command = [*_NEIGHBORS, str(self._config), _ROOM_FOR_COMMAND_LINES]
-        return replace(programs, commands={"line": command}, files=[self._lines_socket.fileno(), *self._descriptors])
+        files = [self._lines_socket.fileno(), *self._descriptors]
+        return replace(programs, commands={"line": command}, files=files, installs_filter=True)
 
     def serve(self) -> None:
-        """Send the signals for which the line waits."""
+        """Carry out the signals and syncs for which the line waits."""
         with suppress(BlockingIOError):
-            while isinstance(message := json.loads(self._socket.recv(MAX_MESSAGE_BYTES)), list):
-                replica, pid = self._process_by_descriptor[message[0]]
-                self.signalled.add(replica)
-                if pid in replica_processes.descendants(self._supervisor_of(replica)):
-                    with suppress(ProcessLookupError):
-                        os.kill(pid, message[1])
+            while not isinstance(message := json.loads(self._socket.recv(MAX_MESSAGE_BYTES)), dict):
+                if message == SYNC:
+                    self._sync()
+                else:
+                    self._signal(*message)
                 self._socket.send(b".")
             self.usage = ReplicaUsage(**message)
+
+    def _signal(self, descriptor: int, number: int) -> None:
+        replica, pid = self._process_by_descriptor[descriptor]
+        self.signalled.add(replica)
+        if pid in replica_processes.descendants(self._supervisor_of(replica)):
+            with suppress(ProcessLookupError):
+                os.kill(pid, number)
 
     def detach(self) -> None:
         """Ask that the line be separated from the replicas. `serve` then sets `usage`."""

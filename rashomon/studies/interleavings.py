@@ -4,24 +4,21 @@ Each interleaving exhibits its anomaly unless the database prevents it. The test
 (https://github.com/ept/hermitage).
 
 In the notation used here, `2 w x 12` means that transaction 2 writes 12 to x. Initially x is 10 and y is 20, and a and
-b are the lists [10] and [20]. Steps are executed one at a time, in the listed order. If a transaction blocks on
-another, its remaining steps are queued while the other transactions continue.
+b are the lists [10] and [20]. `harness/scenes/player.py` executes the steps one at a time, in the listed order.
 """
 
 from __future__ import annotations
 
 import json
 import random
-import time
-from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from typing import Any, Final, Literal, NamedTuple
 
 from rashomon.harness.errors import BadInput
+from rashomon.harness.scenes.player import Performance, SceneTurn, TransactionFailed, run_alone
+from rashomon.harness.scenes.session import CLIENT_SECONDS, COMMIT, Step, SteppedSession
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.node.protocol import Outcome
-from rashomon.studies.stepped_transaction import SteppedTransaction
 
 Handling = Literal["possible", "reads only", "waits", "refuses", "hides", "unknown", "not tried"]
 """How an isolation level handles an anomaly:
@@ -121,8 +118,7 @@ LITERATURE: Final = {
 }
 """The anomalies that each isolation level prevents, as the levels are defined in the literature."""
 
-_CLIENT_SECONDS = 10.0
-"""The timeout that is passed to the client's `connect`. It ends a deadlock that the database does not detect."""
+_FAILURES = (OSError, TransactionFailed)
 _PATIENCE_SECONDS = (0.1, 1.0, 5.0)
 """The successive time limits after which a step counts as blocked. If the step turns out to have been merely slow, the
 test is repeated with the next limit.
@@ -186,7 +182,7 @@ class Interleavings:
             if not self._is_examined:
                 self._examine_client(options)
                 self._is_examined = True
-        except _Failed as error:
+        except _FAILURES as error:
             return LevelResult(level, {}, str(error))
         return LevelResult(level, {anomaly.symbol: self._try(anomaly, options) for anomaly in ANOMALIES})
 
@@ -213,7 +209,7 @@ class Interleavings:
                 key_space.run_alone(f"{first}, w {_PROBE_KEY} 0")
                 execution = key_space.interleave(variant.turns, patience)
                 reads = {0: key_space.run_alone("r x, r y"), **execution.reads}
-            except _Failed:
+            except _FAILURES:
                 return "unknown"
             if not execution.was_slow:
                 break
@@ -231,7 +227,7 @@ class Interleavings:
                 "as in `for f, key, value in steps`"
             )
         key_space = self._new_key_space(options)
-        key_space.interleave("1 w x 11, 1 rollback", _CLIENT_SECONDS)
+        key_space.interleave("1 w x 11, 1 rollback", CLIENT_SECONDS)
         if key_space.run_alone("r x") == [11]:
             raise BadInput(
                 f"{name} keeps what it wrote before an error: it must send ROLLBACK instead of COMMIT, even if the error comes "
@@ -239,16 +235,19 @@ class Interleavings:
             )
         for f, steps in (("find", "w x 10, find 10"), ("append", "append x 10, append x 11, r x")):
             key_space = self._new_key_space(options)
-            expected = [self._system.key_prefix + key_space.name("x")] if f == "find" else [10, 11]
+            expected = [key_space.name("x")] if f == "find" else [10, 11]
             try:
                 if (reads := key_space.run_alone(steps)) != [expected]:
                     self.unsupported_steps[f] = f"it returns {json.dumps(reads)} instead of {json.dumps([expected])}"
-            except _Failed as error:
+            except _FAILURES as error:
                 self.unsupported_steps[f] = str(error)
 
 
-class _Failed(Exception):
-    """Raised if the client cannot connect, or if a transaction fails although no other transaction was running."""
+class _FixedSceneResult(NamedTuple):
+    reads: Reads
+    how: Handling
+    """How the database prevented the anomaly, assuming that it did: by aborting, by blocking, or without either."""
+    was_slow: bool
 
 
 class _KeySpace:
@@ -257,16 +256,18 @@ class _KeySpace:
     def __init__(self, system: ExternalSystem, address: str, options: Mapping[str, Any], number: int) -> None:
         self._system, self._address, self._options, self._number = system, address, options, number
 
-    def open(self) -> SteppedTransaction:
-        return SteppedTransaction(self._system, self._address, self._options, _CLIENT_SECONDS)
+    def open(self) -> SteppedSession:
+        return SteppedSession(self._system, self._address, self._options)
 
     def name(self, key: str) -> str:
-        return f"{key}{self._number}"
+        return f"{self._system.key_prefix}{key}{self._number}"
 
-    def step(self, f: str, *arguments: str) -> list[Any]:
+    def step(self, f: str, *arguments: str) -> Step:
         """Translate a step into the form that the client receives. In key space 17, `w x 12` becomes
         `["w", "x17", 17012]`.
         """
+        if not arguments:
+            return f
         key = None if f == "find" else self.name(arguments[0])
         return [f, key, None if f == "r" else self._shift(json.loads(arguments[-1]), 1)]
 
@@ -275,150 +276,37 @@ class _KeySpace:
             return [self._shift(element, direction) for element in value]
         return value + direction * self._number * _SCALE if isinstance(value, int) else value
 
-    def reads(self, outcome: Outcome) -> list[Any]:
+    def reads(self, steps: Any) -> list[Any]:
         """Return the values that a committed transaction read. Raises `BadInput` if the client did not return its steps."""
         try:
-            return [self._shift(value, -1) for f, _, value in outcome.result if f in ("r", "find")]
+            return [self._shift(value, -1) for f, _, value in steps if f in ("r", "find")]
         except (TypeError, ValueError) as error:
             raise BadInput(
-                f"`transaction` of {self._system.client_kind.client_name} returns {json.dumps(outcome.result):.100}, "
+                f"`transaction` of {self._system.client_kind.client_name} returns {json.dumps(steps):.100}, "
                 'not the list of its steps with what was read, such as [["w", "x", 5], ["r", "x", 5]]'
             ) from error
 
-    def run_alone(self, steps: str, seconds: float = _CLIENT_SECONDS) -> list[Any]:
-        """Execute a transaction that nothing should block, and return the values that it read. Raises `_Failed` if it
-        fails.
-        """
-        try:
-            with closing(self.open()) as transaction:
-                for step in steps.split(", "):
-                    if transaction.wait(seconds) and transaction.is_open():
-                        transaction.send_step(self.step(*step.split()))
-                if transaction.wait(seconds) and transaction.is_open():
-                    transaction.end("commit")
-                    transaction.wait(seconds)
-        except OSError as error:
-            raise _Failed(str(error)) from error
-        outcome = transaction.outcome or Outcome.info(f"`transaction` takes longer than {seconds:g} s")
-        if outcome.type != "ok":
-            raise _Failed(outcome.error)
-        return self.reads(outcome)
+    def run_alone(self, steps: str, seconds: float = CLIENT_SECONDS) -> list[Any]:
+        """Execute a transaction that nothing should block, and return the values that it read."""
+        with closing(self.open()) as session:
+            return self.reads(run_alone(session, [self.step(*step.split()) for step in steps.split(", ")], seconds))
 
-    def interleave(self, turns: str, patience_seconds: float) -> _InterleavingExecution:
-        """Execute concurrent transactions, with their steps in the order of `turns`. Raises `_Failed` if the client
-        cannot connect.
-        """
-        planned = [(int(number), step) for number, _, step in (turn.partition(" ") for turn in turns.split(", "))]
+    def interleave(self, turns: str, patience_seconds: float) -> _FixedSceneResult:
+        """Execute concurrent transactions, with their steps in the order of `turns`."""
+        planned = [SceneTurn(int(number), [self.step(*step)]) for number, *step in map(str.split, turns.split(", "))]
+
+        def probe() -> None:
+            with suppress(*_FAILURES):
+                self.run_alone(f"r {_PROBE_KEY}", patience_seconds)
+
         with ExitStack() as stack:
-            try:
-                numbers = sorted({number for number, _ in planned})
-                execution = _InterleavingExecution(
-                    self, {number: stack.enter_context(closing(self.open())) for number in numbers}
-                )
-                for number, step in planned:
-                    execution.queues[number].append(step)
-                    execution.advance(patience_seconds)
-                execution.finish(patience_seconds)
-            except OSError as error:
-                raise _Failed(str(error)) from error
-        return execution
-
-
-class _InterleavingExecution:
-    """One execution of concurrent transactions. The steps of a blocked transaction are queued until it can continue."""
-
-    def __init__(self, key_space: _KeySpace, transactions: Mapping[int, SteppedTransaction]) -> None:
-        self._key_space, self._transactions = key_space, transactions
-        self.queues: dict[int, deque[str]] = {number: deque() for number in transactions}
-        self._ended = 0
-        self._waits: dict[int, int] = {}
-        """For each blocked transaction, the number of transactions that had ended when it was last found to be blocked."""
-        self._has_waited = False
-        self._rolled_back: set[int] = set()
-        self.was_slow = False
-        """Whether a step that seemed blocked was merely slow, since it finished without any other transaction ending."""
-
-    def advance(self, patience_seconds: float) -> None:
-        """Execute queued steps until the queues are empty or every remaining transaction is blocked."""
-        ended = -1
-        while ended < self._ended:  # a transaction that ends may unblock others
-            ended = self._ended
-            for number, queue in self.queues.items():
-                while self._is_free(number, patience_seconds) and queue:
-                    self._execute(number, queue.popleft())
-
-    def finish(self, patience_seconds: float) -> None:
-        """Keep executing steps until all transactions have ended. The client's timeout ensures that they eventually do."""
-        until = time.monotonic() + 2 * _CLIENT_SECONDS
-        while self._ended < len(self._transactions) and time.monotonic() < until:
-            time.sleep(0.01)
-            self.advance(patience_seconds)
-
-    def _execute(self, number: int, step: str) -> None:
-        if step == "commit":
-            self._transactions[number].end("commit")
-        elif step == "rollback":
-            self._rolled_back.add(number)
-            self._transactions[number].end("rollback")
-        else:
-            self._transactions[number].send_step(self._key_space.step(*step.split()))
-
-    def _is_free(self, number: int, patience_seconds: float) -> bool:
-        """Return whether the transaction can execute its next step."""
-        transaction = self._transactions[number]
-        if not transaction.is_open():
-            return False
-        ended = self._waits.get(number)
-        if ended == self._ended:
-            is_done = transaction.wait(0.0)
-        else:
-            is_done = transaction.wait(patience_seconds) or self._is_slow(transaction, patience_seconds)
-        if not is_done:
-            self._waits[number] = self._ended
-            self._has_waited = True
-            return False
-        self._waits.pop(number, None)
-        if not transaction.is_open():
-            self._ended += 1
-        elif ended == self._ended:
-            self.was_slow = True
-        return transaction.is_open()
-
-    def _is_slow(self, transaction: SteppedTransaction, patience_seconds: float) -> bool:
-        """Return whether a step finishes while a probe read runs. This distinguishes a busy machine from a blocked
-        transaction.
-        """
-        with suppress(_Failed):
-            self._key_space.run_alone(f"r {_PROBE_KEY}", patience_seconds)
-        return transaction.wait(0.0)
-
-    @property
-    def _outcomes(self) -> dict[int, Outcome | None]:
-        """The outcome of each transaction that was meant to commit, or None if it has not ended."""
-        return {
-            number: transaction.outcome
-            for number, transaction in self._transactions.items()
-            if number not in self._rolled_back
-        }
-
-    @property
-    def reads(self) -> dict[int, list[Any]]:
-        """The values that each committed transaction read, keyed by transaction number."""
-        return {
-            number: self._key_space.reads(outcome)
-            for number, outcome in self._outcomes.items()
-            if outcome and outcome.type == "ok"
-        }
-
-    @property
-    def how(self) -> Handling:
-        """How the database prevented the anomaly, assuming that it did: by aborting, by blocking, or without either.
-
-        The result is `unknown` if a transaction that was meant to commit has an unknown outcome.
-        """
-        outcomes = {outcome.type if outcome else "info" for outcome in self._outcomes.values()}
-        if "info" in outcomes:
-            return "unknown"
-        if "fail" in outcomes:
-            return "refuses"
-        return "waits" if self._has_waited else "hides"
+            numbers = sorted({turn.session for turn in planned})
+            sessions = {number: stack.enter_context(closing(self.open())) for number in numbers}
+            performance = Performance(sessions, planned, patience_seconds, probe)
+        outcomes = {turn.session: performance.outcomes[turn.session] for turn in planned if COMMIT in turn.steps}
+        reads = {number: self.reads(outcome.result) for number, outcome in outcomes.items() if outcome.type == "ok"}
+        types = {outcome.type for outcome in outcomes.values()}
+        how: Handling = "waits" if performance.waited else "hides"
+        if types != {"ok"}:
+            how = "unknown" if "info" in types else "refuses"
+        return _FixedSceneResult(reads, how, performance.was_slow)

@@ -4,6 +4,7 @@ description: >-
   local copy).
 leader_role: Leader
 version: PATH=$PATH:/opt/rashomon/consul/bin consul version
+measured: {start_seconds: 4.1, restart_seconds: 2.2, failover_seconds: 2.9}
 options: {reads: consistent, snapshot_entries: 0}  # 0 keeps the defaults of Consul
 search_options: {snapshot_entries: 100}
 # Consul does not sync the node ID that it generates, and cannot start with an empty ID file after a power loss.

@@ -6,6 +6,7 @@ description: >-
 version: etcd --version
 client: etcd_client.py:Etcd
 leader_role: leader
+measured: {start_seconds: 2.7, restart_seconds: 1.5, failover_seconds: 2.4}
 options: {serializable: false, lease_seconds: 2.0, snapshot_count: 0}  # 0 keeps the default of etcd
 search_options: {snapshot_count: 50}
 run: |

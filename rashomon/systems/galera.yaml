@@ -7,6 +7,7 @@ client: galera_client.py:Galera
 user: mysql
 options: {sync_wait: 7, flush: 1}
 ready_seconds: 120
+setup: mkdir stopped
 prepare: |
   cat > my.cnf <<END
   [mysqld]
@@ -40,7 +41,7 @@ prepare: |
   chmod +x bin/wsrep_sst_rsync_synced
   [ ! -x bin/wsrep_sst_rsync_synced ] || echo "wsrep-sst-method = rsync_synced" >> my.cnf  # unless the mount is noexec
   [ $ME != n1 ] || mariadb-install-db --defaults-file=$PWD/my.cnf --wsrep-on=OFF --skip-test-db >/dev/null
-# The cluster recovers after a kill of one replica, or of all replicas at once. If a second replica is killed while the first is
+# The cluster recovers after a stop of one replica, or of all replicas at once. If a second replica is killed while the first is
 # still rejoining, Galera may wait for an operator to decide which replica has the newest data. Use `at_seconds` to space out kills.
 run: |
   PATH=$PWD/bin:$PATH
@@ -48,12 +49,28 @@ run: |
     for replica in $REPLICAS; do mariadb --no-defaults --connect-timeout=2 -h $replica -e "" 2>/dev/null && return; done
     false
   }
+  # After a clean stop of all replicas, an operator has to start a new cluster at the replica with the newest data.
+  await_cluster() {
+    echo "${START##*:} $ME" > $SHARED/stopped/$ME
+    until has_cluster; do
+      if [ "$(cat $SHARED/stopped/* | sort -n | sed -n "$COUNT s/.* //p")" = $ME ]; then
+        sed -i 's/safe_to_bootstrap: 0/safe_to_bootstrap: 1/' data/grastate.dat
+        sync data/grastate.dat
+        START="$START --wsrep-new-cluster"
+        break
+      fi
+      sleep 0.2
+    done
+    rm $SHARED/stopped/$ME
+  }
   # Galera aborts if it cannot continue, for example if its donor leaves during a state transfer. Restart it, as Debian does.
   status=134
   while [ $status = 134 ]; do
     status=0 START=
+    rm -f $SHARED/stopped/$ME  # the replica may have been killed while it waited
     if [ -e data/grastate.dat ]; then
       START=$(galera_recovery --defaults-file=$PWD/my.cnf)  # the last transaction that this replica has
+      [ -e data/gvwstate.dat ] || await_cluster  # a clean stop removes that file
     elif [ $ME = n1 ] && ! has_cluster; then
       START=--wsrep-new-cluster
     fi

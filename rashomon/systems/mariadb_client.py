@@ -136,6 +136,10 @@ class MariaDB:
         """Execute one step of a transaction. Returns the value for a read, the sorted matching keys for `find`, whether
         `delete` found its key, or None for a write or an append.
         """
+        if f == "sql":
+            count, rows = self.execute(value)
+            texts = [[cell.decode() if isinstance(cell, bytes) else cell for cell in row] for row in rows]
+            return texts if value.startswith("SELECT") else count
         if f == "r":
             rows = self.execute(f"SELECT value FROM {self.table} WHERE name = %s", key.encode())[1]
             return json.loads(rows[0][0]) if rows else None
@@ -154,6 +158,10 @@ class MariaDB:
         if count == 0:
             raise RuntimeError("the server reported that it wrote no row")
         return None
+
+    def sql_table(self, _key: str) -> list[Any]:
+        """Return the dialect, the table and the columns for the step `sql`, which generated scenes use."""
+        return ["mysql", self.table, ["name", "value"]]
 
     def close(self) -> None:
         self.connection.close()

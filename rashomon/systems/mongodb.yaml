@@ -5,6 +5,7 @@ description: >-
 version: PATH=$PATH:/opt/rashomon/mongodb/bin mongod --version
 client: mongodb_client.py:MongoDB
 leader_role: primary
+measured: {start_seconds: 9.4, restart_seconds: 4.9, failover_seconds: 13.2}
 options: {write_concern: majority, read_concern: linearizable}
 ready_seconds: 60
 run: |

@@ -57,11 +57,6 @@ class MySQLSession(SqlSession):
     rollback_codes = (ER.LOCK_DEADLOCK, ER.CHECKREAD, 9007)  # Galera reports a conflict as a deadlock, and TiDB as 9007
     # Group Replication's 3101 is no such code: a member that leaves its group sends it for commits that the others may apply.
     read_only_query = "SELECT @@read_only"
-    identity_queries = (
-        "SELECT @@hostname, @@port, @@server_id",
-        "SELECT @@server_uuid",
-        "SHOW STATUS LIKE 'wsrep_gcomm_uuid'",
-    )
 
     def open(self, url: DatabaseUrl, timeout: float) -> None:
         login = _complete(replace(url, database=url.database or "rashomon")) | {"socket": ""}

@@ -6,6 +6,7 @@ description: >-
 version: PATH=$PATH:/usr/sbin nats-server --version
 client: nats_client.py:Nats
 leader_role: leader
+measured: {start_seconds: 4.6, restart_seconds: 5.0, failover_seconds: 5.9}
 options: {direct_reads: false, sync_interval: ""}  # `always` syncs every write (needs version 2.10)
 prepare: |
   ROUTES=$(for n in $REPLICAS; do [ $n = $ME ] || printf "nats://$n:6222,"; done)

@@ -58,7 +58,12 @@ class ResponseTimeouts:
 
 
 class PostgreSQL(ResponseTimeouts):
-    not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected)
+    not_done = (
+        errors.ReadOnlySqlTransaction,
+        errors.SerializationFailure,
+        errors.DeadlockDetected,
+        errors.LockNotAvailable,
+    )
     options: dict[str, Any]
     table = "kv"
 
@@ -150,6 +155,10 @@ class PostgreSQL(ResponseTimeouts):
         with self.open(self.host) as here:
             return "backup" if here.execute("SELECT pg_is_in_recovery()").fetchall()[0][0] else "primary"
 
+    def sql_table(self, _key: str) -> list[Any]:
+        """Return the dialect, the table and the columns for the step `sql`, which generated scenes use."""
+        return ["postgresql", self.table, ["key", "value"]]
+
     def checkpoint(self, host: str) -> None:
         """Write a checkpoint, or a restartpoint on a standby."""
         with self.open(host) as server, self.limit(server):
@@ -188,6 +197,8 @@ def step(server: psycopg.Connection, table: str, f: str, key: str, value: Any) -
     """Execute one step of a transaction. Returns the value for a read, the sorted matching keys for `find`, whether
     `delete` found its key, or None for a write or an append.
     """
+    if f == "sql":
+        return execute_text(server, value)
     if f == "r":
         row = server.execute(f"SELECT value FROM {table} WHERE key = %s", [key]).fetchone()
         return row and row[0]
@@ -205,6 +216,17 @@ def step(server: psycopg.Connection, table: str, f: str, key: str, value: Any) -
     if cursor.rowcount == 0:
         raise RuntimeError("the server reported that it wrote no row")
     return None
+
+
+def execute_text(server: psycopg.Connection, statement: str) -> Any:
+    """Return the rows of a query as text, or the number of changed rows. A cursor would take twice the CPU time."""
+    result = server.pgconn.exec_(statement.encode())
+    if result.error_message:
+        raise errors.error_from_result(result)
+    if not result.nfields:
+        return result.command_tuples or 0
+    columns = range(result.nfields)
+    return [[(result.get_value(row, column) or b"").decode() for column in columns] for row in range(result.ntuples)]
 
 
 def disconnect(server: psycopg.Connection) -> None:

@@ -57,7 +57,6 @@ class PostgreSQLSession(SqlSession, ResponseTimeouts):
     default_port = 5432
     rollback_codes = ("40001", "40P01")  # a serialization failure and a deadlock; after 40003, the outcome is unknown
     read_only_query = "SHOW transaction_read_only"
-    identity_queries = ("SELECT extract(epoch FROM pg_postmaster_start_time()), inet_server_port()",)
 
     def open(self, url: DatabaseUrl, timeout: float) -> None:
         self.timeout = timeout

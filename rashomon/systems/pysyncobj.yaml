@@ -6,6 +6,7 @@ description: >-
   restarted replica forgets its term and vote.
 leader_role: leader
 version: echo PySyncObj $version
+measured: {start_seconds: 4.3, restart_seconds: 2.6, failover_seconds: 0.7}
 options: {local_reads: false, version: 0.3.17, snapshot_entries: 5000, state_kb: 0}
 run: exec /opt/rashomon/pysyncobj-$version/bin/python $HERE/pysyncobj_service.py $local_reads $snapshot_entries $state_kb
 http:

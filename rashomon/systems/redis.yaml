@@ -5,6 +5,7 @@ description: >-
 version: redis-server --version
 client: redis_client.py:Redis
 leader_role: primary
+measured: {start_seconds: 14.1, restart_seconds: 0.7, failover_seconds: 2.5}
 options: {sentinel: true, aof_rewrite_size: 64mb, backlog_size: 1mb}
 search_options: {aof_rewrite_size: 32kb, backlog_size: 16kb}
 prepare: |

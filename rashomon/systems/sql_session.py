@@ -12,7 +12,6 @@ import time
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any, ClassVar, NamedTuple
 
@@ -21,7 +20,9 @@ from rashomon.harness.history.events import SERVER_ROLE
 from rashomon.harness.history.sql_levels import PRIMARY, STANDBY, level_of_key, level_on_standby
 from rashomon.systems.sql_products import promises_of
 from rashomon.systems.sql_statements import (
+    after_creation,
     definitions,
+    every_form,
     joint_read,
     parse_value,
     reads_together,
@@ -75,8 +76,6 @@ class SqlSession(ABC):
     rollback_codes: ClassVar[tuple[int | str, ...]]
     """The errors of `COMMIT` that mean a rollback."""
     read_only_query: ClassVar[str]
-    identity_queries: ClassVar[tuple[str, ...]]
-    """Queries whose results, taken together, differ between any two servers of a cluster."""
     _role_in_transaction = ""
 
     @abstractmethod
@@ -185,6 +184,9 @@ class SqlSession(ABC):
         ]
 
     def _perform(self, position: int, step: Sequence[Any]) -> Any:
+        if step[0] == "sql":
+            response = self.execute(step[2])
+            return response.rows if step[2].startswith("SELECT") else response.matched_rows
         statement, *fallback = statements_of(self.scheme, TABLES, self.options, position, step)
         response = self.execute(statement)
         if step[0] == "r":
@@ -199,18 +201,34 @@ class SqlSession(ABC):
 
     # The harness calls the following methods like operations, so they get a key.
 
+    def sql_table(self, _key: str) -> list[Any]:
+        return [self.scheme, TABLES[0], ["id", "sk", "val"]]
+
     def current_role(self, _key: str) -> str:
         return self.role()
 
     def create_tables(self, marker: str) -> None:
-        """Create the tables, and then a row with the key `marker`."""
-        if self.role() != PRIMARY:
+        """Create a row with the key `marker`, and first the tables unless they have a row. A writer may reject DDL."""
+        if self.options["has_standbys"] and self.role() != PRIMARY:
             raise RolledBack("it is a standby")
         self.create_database()
-        for statement in definitions(self.scheme, TABLES):
-            self.execute(statement)
+        if self._value_of(f"count(*) FROM {TABLES[0]}") in ("", "0"):
+            for statement in definitions(self.scheme, TABLES):
+                self.execute(statement)
+            for statement in after_creation(self.options["after_create"], TABLES):
+                try:
+                    self.execute(statement)
+                except Rejected as error:
+                    self.drop_tables(marker)  # the next attempt repeats the earlier statements
+                    raise RolledBack(f"`{statement}` in `after_create` has failed: {error}") from None
         if not self._has_row(marker):
-            self.execute(f"INSERT INTO {TABLES[0]} (id, sk) VALUES ('{marker}', '{marker}')")
+            self.execute(
+                "BEGIN"
+            )  # without it, Pgpool-II 4.3 loses the row on the backend that has served the last read
+            try:
+                self.execute(f"INSERT INTO {TABLES[0]} (id, sk) VALUES ('{marker}', '{marker}')")
+            finally:
+                self.commit()  # or roll back, after an error
 
     def require_tables(self, marker: str) -> None:
         try:
@@ -224,13 +242,18 @@ class SqlSession(ABC):
         if not self._is_read_only():
             self.execute(f"DROP TABLE IF EXISTS {', '.join(TABLES)}")
 
-    def identity(self, _key: str) -> str:
-        """Return a text that is the same for a server and for a proxy in front of that server."""
-        rows: list[Sequence[Any]] = []
-        for query in self.identity_queries:
-            with suppress(Rejected):
-                rows += self.execute(query).rows
-        return str(rows or self.host)
+    def try_statements(self, _key: str) -> None:
+        """Send each form of statement at each level in use, and roll it back. A standby is left alone."""
+        for level in self.options["levels"] if not self.options["has_standbys"] or self.role() == PRIMARY else ():
+            statement = "BEGIN"
+            try:
+                self.begin(level)
+                for statement in every_form(self.scheme, TABLES, self.options, secrets.token_hex(4)):
+                    self.execute(statement)
+            except Rejected as error:
+                raise RolledBack(f"{error}, at {level}, for `{statement}`") from None
+            finally:
+                self.execute("ROLLBACK")
 
     def versions(self, _key: str) -> dict[str, str]:
         """Return the server's answers about its product, for `results.json`."""
@@ -240,10 +263,9 @@ class SqlSession(ABC):
     def _has_row(self, key: str) -> bool:
         return bool(self.execute(f"SELECT id FROM {TABLES[0]} WHERE id = '{key}'").rows)
 
-    def promises(self, writers: str) -> tuple[str, dict[str, str]]:
-        """Return the name of the product, and what it promises at each level that it offers to `one` or `several` writers."""
-        product, levels = promises_of(self.scheme, self._value_of, has_several_writers=writers == "several")
-        return product, {level: promise for level, promise in levels.items() if self._offers(level)}
+    def promises(self, shape: str) -> tuple[str, dict[str, str]]:
+        """Return the name of the product, and a draft of `levels`. The `shape` is `plain` if only one server takes writes."""
+        return promises_of(self.scheme, self._value_of, has_several_writers=shape != "plain")
 
     def _value_of(self, expression: str) -> str:
         try:
@@ -251,16 +273,6 @@ class SqlSession(ABC):
         except Rejected:
             return ""
         return "" if value is None else str(value)
-
-    def _offers(self, level: str) -> bool:
-        try:
-            self.begin(level)
-            self.execute(f"UPDATE {TABLES[0]} SET sk = id WHERE id = ''")
-        except Rejected:
-            return False
-        finally:
-            self.execute("ROLLBACK")
-        return True
 
 
 def _value_in(texts: Sequence[str]) -> Any:

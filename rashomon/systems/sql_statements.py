@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import Mapping, Sequence
-from itertools import takewhile
+from itertools import product, takewhile
 from typing import Any
 
 from rashomon.harness.history.sql_levels import level_of_key
@@ -27,6 +27,11 @@ def definitions(scheme: str, tables: Sequence[str]) -> list[str]:
         return [f"CREATE TABLE IF NOT EXISTS {table} ({columns}, val LONGTEXT, KEY (sk))" for table in tables]
     indexes = [f"CREATE INDEX IF NOT EXISTS {table}_sk ON {table} (sk)" for table in tables]
     return [f"CREATE TABLE IF NOT EXISTS {table} ({columns}, val TEXT)" for table in tables] + indexes
+
+
+def after_creation(templates: Sequence[str], tables: Sequence[str]) -> list[str]:
+    """Return the statements of `after_create` for all tables. Other text in braces stays as it is."""
+    return [text.replace("{table}", table).replace("{key}", "id") for table in tables for text in templates]
 
 
 def statements_of(
@@ -73,6 +78,19 @@ def joint_read(scheme: str, tables: Sequence[str], options: Mapping[str, Any], r
     return " UNION ALL ".join(
         f"SELECT {position}, {select.removeprefix('SELECT ')}" for position, select in enumerate(selects)
     )
+
+
+def every_form(scheme: str, tables: Sequence[str], options: Mapping[str, Any], prefix: str) -> list[str]:
+    """Return a statement of each form that reads and appends take with these options, for new keys that start with `prefix`."""
+    lookups = ("primary", "secondary") if options["lookup"] == "mixed" else (options["lookup"],)
+    upserts = ("native", "update-first") if options["upsert"] == "mixed" else (options["upsert"],)
+    statements, reads = [], []
+    for lookup, upsert in product(lookups, upserts):
+        key = f"{prefix}-{lookup}-{upsert}"
+        reads.append(["r", key, None])
+        for step in (["append", key, 1], reads[-1]):
+            statements += statements_of(scheme, tables, {**options, "lookup": lookup, "upsert": upsert}, 0, step)
+    return [*statements, joint_read(scheme, tables, options, reads * 2)]
 
 
 def script_of(scheme: str, options: Mapping[str, Any], transaction: Mapping[str, Any]) -> list[str]:

@@ -8,6 +8,7 @@ description: >-
 version: tarantool --version
 client: tarantool_client.py:Tarantool
 leader_role: master
+measured: {start_seconds: 3.1, restart_seconds: 1.8, no_failover_within_seconds: 45}
 options: {synchronous: false, local_reads: false, wal_mode: write}  # wal_mode `fsync` survives a power loss
 # Replicas and clients connect as `guest`, without a password. Its rights are granted last, so a replica that accepts requests
 # already has the spaces.

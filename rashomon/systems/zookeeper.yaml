@@ -8,6 +8,7 @@ description: >-
 version: java -cp /usr/share/java/zookeeper.jar org.apache.zookeeper.version.VersionInfoMain
 client: zookeeper_client.py:ZooKeeper
 leader_role: leader
+measured: {start_seconds: 2.2, restart_seconds: 1.2, failover_seconds: 1.9}
 options: {sync: false, majority_reads: false, snapshot_count: 100000}
 search_options: {snapshot_count: 200}
 ready_seconds: 60

@@ -37,7 +37,6 @@ def everything_works(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.harness.clusters.disks.support.why_no_disk_errors", lambda: None)
     monkeypatch.setattr("rashomon.harness.clusters.call_connection.why_no_call_server", lambda: None)
     monkeypatch.setattr("rashomon.simulation.simulator.programs.clock_choice.why_no_virtual_time", lambda: None)
-    monkeypatch.setattr("rashomon.harness.clusters.power.why_no_tracing", lambda: None)
     monkeypatch.setattr("rashomon.harness.systems.database.url_drivers", list)
 
 

@@ -55,7 +55,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def init(*arguments: str) -> Result:
-    return CliRunner().invoke(main, ["init", *arguments])
+    return CliRunner().invoke(main, ["init", "--no-trial", *arguments])
 
 
 def written(name: str) -> tuple[RunSpec, ExternalSystem]:
@@ -173,12 +173,22 @@ def in_terminal(answers: str) -> tuple[int, str]:
 
 @pytest.mark.slow
 def test_prompts_have_sensible_defaults() -> None:
-    code, output = in_terminal("\n./server\n\n\n\nGET /values/{key}\n\n")
+    code, output = in_terminal("\n./server\n\n\n\n\nGET /values/{key}\n\n")
     assert code == 0, output
     _, system = written("store")
     assert system.description.http is not None
     requests = {name: operation.request for name, operation in system.description.http.operations.items()}
     assert requests == {"read": "GET /values/{key}", "write": "PUT /kv/{key}"}
+    assert "consistency" not in system.description.model_fields_set
+    assert "consistency linearizable assumed consistency" in " ".join(output.split())
+
+
+@pytest.mark.slow
+def test_a_terminal_is_asked_for_the_promise() -> None:
+    code, output = in_terminal("\n./server\n\n\nstrong\neventual\n\n\n\n")
+    assert code == 0 and "'strong' is not one of" in output, output
+    assert written("store")[1].consistency == "eventual"
+    assert "consistency eventual declared consistency" in " ".join(output.split())
 
 
 @pytest.mark.slow

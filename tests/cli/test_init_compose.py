@@ -103,8 +103,11 @@ Guessed from compose.yaml:
   metrics  exporter or monitoring
   console  not started (profile debug)
 Clients talk to api (2 replicas).
-They connect to port 8080.
 The requests in store.yaml are examples: change them to those of your service.
+Review store.yaml:
+                       basis    change it with
+  n1  data, port 8080  assumed  routers, without_clients, http.port
+  n2  data, port 8080  assumed  routers, without_clients, http.port
 wrote store.yaml, break-store.yaml; next:
   rashomon up store.yaml            # start the system, to check the description
   rashomon run break-store.yaml     # inject faults, and check the history

@@ -89,7 +89,7 @@ def test_each_replica_can_have_its_own_port() -> None:
 def test_a_service_of_your_own_can_have_a_port_for_each_replica(client: str, file: str, text: str) -> None:
     write("a1: {build: ., ports: [81]}\na2: {build: ., ports: [82]}")
     output = init("compose.yaml", "--name", "store", "--client", client).output
-    assert snapshot("They connect to the ports 81 and 82.") in output
+    assert ("data, port 82" in output) is (client == "http")
     assert text in Path(file).read_text()
 
 

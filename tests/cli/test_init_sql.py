@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rashomon.cli.new_system import sql
-from rashomon.examples.sql_survey import SqlSurvey
+from rashomon.examples.sql_survey import SqlSurvey, draft_roles
 from rashomon.faults.cluster import ClusterError
 from tests.cli.test_init import written
 from tests.cli.test_init_compose import directory, said  # noqa: F401
@@ -39,6 +39,32 @@ def test_the_replicas_are_the_database_and_not_its_application():
     """
     said(services, None, "--client", POSTGRESQL)
     assert written("store")[1].description.replicas == ["db-primary", "db-replica"]
+
+
+@pytest.mark.parametrize(
+    ("reached_by_writer", "keys"),
+    [
+        pytest.param({"n1": "123"}, {"leader_role": "primary"}, id="standbys"),
+        pytest.param({"n1": "123", "n2": "123", "n3": "123"}, {}, id="shards"),
+        pytest.param({"n3": "123", "n1": "13", "n2": "2"}, {"routers": ["n3"]}, id="router"),
+        pytest.param({"n1": "123", "n2": "2", "n3": "3"}, {"leader_role": "primary"}, id="subscribers"),
+        pytest.param({"n1": "12", "n3": "3"}, {"leader_role": "primary", "without_clients": ["n3"]}, id="stranger"),
+        pytest.param({"n1": "1", "n2": "2", "n3": "3"}, {}, id="local tables"),
+    ],
+)
+def test_the_roles_are_drafted_from_where_the_writes_appear(monkeypatch, reached_by_writer, keys):
+    reached = {writer: [f"n{number}" for number in numbers] for writer, numbers in reached_by_writer.items()}
+    survey = draft_roles(dict.fromkeys(("n1", "n2", "n3"), 5432), reached)
+    survey.levels = {"serializable": "serializable"}
+    monkeypatch.setattr(sql, "_survey", lambda *arguments: survey)
+    output = said(
+        "\n".join(f'node{number}: {{image: "postgres:16"}}' for number in "123"), None, "--client", POSTGRESQL
+    )
+    description = written("store")[1].description
+    assert description.model_dump(include={"leader_role", "routers", "without_clients"}, exclude_unset=True) == keys
+    are_local = reached["n1"] == ["n1"]
+    assert ("that statement under `sql.after_create`" in output) == are_local
+    assert ("# after_create: " in Path("store.yaml").read_text()) == are_local
 
 
 MYSQL = "image: mysql, environment: {MYSQL_ROOT_PASSWORD: pw-0, MYSQL_USER: ann, MYSQL_PASSWORD: pw-1}"

@@ -13,6 +13,7 @@ from rich.console import Console
 from rashomon.cli.isolation import _conclude, _print
 from rashomon.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT
+from rashomon.harness.history.scenes import SceneReport
 from rashomon.studies.interleavings import ANOMALIES, LevelResult
 from tests.support.snapshots import wording
 
@@ -54,3 +55,18 @@ def test_four_levels_fit_into_a_terminal_of_80_columns() -> None:
 def test_a_level_without_a_conclusive_test_is_unknown(handling: str, exit_code: int) -> None:
     level = LevelResult("serializable", {anomaly.symbol: handling for anomaly in ANOMALIES})
     assert _conclude([level]).exit_code == exit_code
+
+
+@pytest.mark.parametrize(("conclusive", "error", "exit_code"), [(5, "", 0), (0, "", 2), (5, "the server is gone", 2)])
+def test_generated_scenes_pass_only_with_commits_and_without_an_error(
+    conclusive: int, error: str, exit_code: int
+) -> None:
+    report = SceneReport("serializable", "serializable", scenes=9, conclusive=conclusive, error=error)
+    assert _conclude([], [report]).exit_code == exit_code
+
+
+@pytest.mark.parametrize("requirement", ["serializable", "snapshot=serializable", "serializable=fast"])
+def test_a_requirement_needs_an_sql_level_and_a_model(requirement: str) -> None:
+    result = CliRunner().invoke(main, ["isolation", "mariadb", "--require", requirement])
+    assert result.exit_code == EXIT_BAD_INPUT
+    assert "repeatable-read=snapshot-isolation" in result.output

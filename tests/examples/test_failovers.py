@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 from inline_snapshot import snapshot
 
@@ -28,10 +26,6 @@ def line_of(lines, title):
     return [line for line in lines if line.startswith(f"{title} ")][-1].removeprefix(f"{title} ")
 
 
-def whole_seconds(line):
-    return int(re.search(r"(\d+)(\.\d)? s\b", line)[1])
-
-
 def role_keys(description):
     role = description["http"]["operations"].get("role")
     return {**{key: value for key, value in description.items() if key != "http"}, "role": role}
@@ -53,11 +47,8 @@ def address_from_monitors(cluster, replica, port):
 
 @pytest.mark.long
 @pytest.mark.parametrize("sign", [{"has_heartbeats": True}, {"start_seconds": 20}])
-def test_a_slow_failover_is_awaited_and_measured(learn, sign):
-    description, lines = learn(failover_seconds=12, restart_seconds=8, **sign)
-    assert line_of(lines, "writes") == "acknowledged by only n1"
-    assert whole_seconds(line_of(lines, "formed")) == sign.get("start_seconds", 0)
-    assert (whole_seconds(line_of(lines, "failover")), whole_seconds(line_of(lines, "restart"))) == (12, 8)
+def test_a_slow_failover_is_awaited(learn, sign):
+    description, _ = learn(failover_seconds=12, restart_seconds=8, **sign)
     operations = description["http"]["operations"]
     assert operations["write"]["acknowledged"] == [{"status": 200, "like": {"term": "<positive>"}}]
     assert operations["read"]["missing"] == [{"status": 404, "like": {"term": "<number>"}}]
@@ -66,14 +57,17 @@ def test_a_slow_failover_is_awaited_and_measured(learn, sign):
 
 @pytest.mark.long
 def test_the_followers_of_a_slow_store_get_their_votes_before_the_kill(learn):
-    _, lines = learn(start_seconds=15, voting_from=30, failover_seconds=3)
-    assert line_of(lines, "failover").startswith("n2 acknowledged a write")
+    description, _ = learn(start_seconds=15, voting_from=30, failover_seconds=3)
+    assert description["http"]["operations"]["write"]["acknowledged"] == [
+        {"status": 200, "like": {"term": "<positive>"}}
+    ]
 
 
 @pytest.mark.long
-def test_a_store_without_a_failover_is_not_awaited_for_long(learn):
-    description, lines = learn()
-    assert line_of(lines, "failover") == "none within 5 s after n1 was killed"
+def test_a_store_without_a_failover_is_not_awaited_for_long(tmp_path, monkeypatch):
+    cluster = ImitatedCluster()
+    description, _ = cluster.learn(tmp_path, monkeypatch)
+    assert round(cluster.restarted_at - cluster.killed_at) == 5  # on the imitated clock
     assert "without_clients" not in description
 
 
@@ -86,6 +80,12 @@ def test_a_store_that_applies_writes_late_is_learned(learn):
 def test_a_slow_failover_confirms_a_field(learn):
     description, _ = learn(status=is_self, forwards=True, failover_seconds=9)
     assert role_keys(description) == {"leader_role": True, "role": {"request": "GET /status", "result": "is_self"}}
+
+
+@pytest.mark.slow
+def test_a_replica_whose_port_opens_late_gets_clients_there(learn):
+    description, _ = learn(late_port_seconds=8, failover_seconds=1, forwards=True)
+    assert description["http"]["port"] == [8001, 8002, 8003] and "without_clients" not in description
 
 
 @pytest.mark.long

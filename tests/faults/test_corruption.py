@@ -24,7 +24,7 @@ class ClusterWithFiles(FakeCluster):
         for replica in self.replicas:
             (directory / replica).mkdir()
             (directory / replica / "log").write_text("data" * 50)
-            self.real_disks.before_start(replica, directory / replica, None)
+            self.real_disks.before_start(replica, directory / replica)
 
     def restart(self, replica: str) -> None:
         if not self.real_disks.is_left_out(replica):

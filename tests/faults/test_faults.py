@@ -752,9 +752,10 @@ def test_names_and_summaries() -> None:
         *MESSAGE_FAULTS,
         *("disk-slow", "disk-full", "sync-fails", *FILE_FAULTS),
         *MEMBERSHIP_FAULTS,
+        "promote",
         *PACKET_FAULTS,
         *CLIENT_FAULTS,
-        *SCRIPT_FAULTS,
+        "script",
     )
     for name, fault in FAULTS.items():
         assert fault.name == name
@@ -765,6 +766,9 @@ def test_names_and_summaries() -> None:
             continue
         if name in CLIENT_FAULTS:
             assert snapshot("needs clients that hold a lock") in wording(str(fault_problem(name, {}, where)))
+            continue
+        if name == "promote":
+            assert "add `promote`" in str(fault_problem(name, {}, where))
             continue
         if name in MEMBERSHIP_FAULTS:
             assert snapshot("the members of multi-paxos can't change") in wording(str(fault_problem(name, {}, where)))

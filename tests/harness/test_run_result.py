@@ -27,7 +27,7 @@ format campaign case seed cluster replicas system machine workload nemesis expec
 tolerated_anomalies anomalies mismatch silent_replicas failover_seconds failover reason rests_on caveats headline question client_checked kept gone
 interrupted error tainted started seconds operations messages client_errors log_warnings checks findings_total faults audit notes
 replay
-    replayable divergence interactive proxy versions client_bug unmet guarantees headline_detail missed_stale_reads counts
+    replayable divergence interactive proxy versions client_bug unmet guarantees headline_detail missed_stale_reads counts accepted
 """
 CAMPAIGN = """
 cluster: simulated

@@ -17,6 +17,7 @@ def test_changes_are_new_paths_or_modified_files(tmp_path: Path) -> None:
     project, changes, steps = (tmp_path / name for name in ("project", "n1", "shared"))
     create(project, "data/.keep", "old/log", "hidden/log", "built", "target/CACHEDIR.TAG", "target/lock")
     create(changes / project.relative_to("/"), "data/1/log", "old/log", "hidden/log", "built", "target/lock")
+    create(changes / project.relative_to("/"), "__pycache__/server.pyc")
     create(steps / project.relative_to("/"), "built")
     paths = ChangedPaths()
     paths.add(changes, steps, [project / "hidden"])

@@ -103,6 +103,12 @@ def test_a_launcher_is_blamed_only_for_data_that_its_server_keeps(
     assert experiments.erased_by_launcher([LineCommand(f"{launcher}; {server}", 0)], 0, process) == erased
 
 
+def test_the_server_is_also_tried_in_the_directory_in_which_it_began(experiments: Experiments) -> None:
+    server = "cd data && rm -r 1"
+    process = ListeningProcess(["sh", "-c", server], "data", {"PWD": "."}, outputs=[])
+    assert experiments.erased_by_launcher([LineCommand(f"true; {server}", 0)], 0, process) is None
+
+
 @pytest.mark.parametrize(
     ("command", "arguments", "is_direct"),
     [

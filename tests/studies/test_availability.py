@@ -24,7 +24,7 @@ from rashomon.studies.availability.estimate import (
     variants_of,
 )
 from rashomon.studies.availability.failures import Failures, Span
-from rashomon.studies.availability.outages import CAUSES, AvailabilityVariant, Downtime, Measured, measure
+from rashomon.studies.availability.outages import CAUSES, AvailabilityVariant, Downtime, SpanResult, measure
 from rashomon.studies.availability.picture import render_svg
 from tests.support.snapshots import wording
 
@@ -63,9 +63,9 @@ def nines_by_formula(mttf: float, mttr: float, replicas: int, min_down: int) -> 
 def test_the_weights_give_the_binomial_formula(mttf: float, mttr: float, replicas: int, min_down: int) -> None:
     """Uses an ideal cluster, which responds unless the given number of replicas is down."""
 
-    def ideal(span: Span) -> Measured:
+    def ideal(span: Span) -> SpanResult:
         is_steady, is_down = span.seconds > 10, span.down >= min_down
-        return Measured({"repair": span.seconds} if is_down else {}, 10 if is_steady else None, is_down and is_steady)
+        return SpanResult({"repair": span.seconds} if is_down else {}, 10 if is_steady else None, is_down and is_steady)
 
     failures = Failures(mttf, mttr, replicas, seed=1)
     episodes = failures.generate_episodes(6_000)
@@ -78,8 +78,8 @@ def test_the_weights_give_the_binomial_formula(mttf: float, mttr: float, replica
 
 
 def test_a_faster_repair_does_not_shorten_a_failover() -> None:
-    def failover(span: Span) -> Measured:
-        return Measured({"detection": 0.5} if span.is_kill else {}, 3 if span.seconds > 3 else None, False)
+    def failover(span: Span) -> SpanResult:
+        return SpanResult({"detection": 0.5} if span.is_kill else {}, 3 if span.seconds > 3 else None, False)
 
     episodes = FAILURES.generate_episodes(3_000)
     found = add_up("ideal", FAILURES, episodes, [failover(span) for episode in episodes for span in episode])

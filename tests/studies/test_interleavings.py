@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import socket
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.executables import clients
-from rashomon.harness.systems.external import ExternalSystem
 from rashomon.studies.interleavings import ANOMALIES, Interleavings, LevelResult
+from tests.support.database_in_client import database_in_client
 from tests.support.snapshots import message_contains, wording
-from tests.support.waiting import wait_for
 
 DATABASE = '''
 import threading
@@ -75,31 +70,15 @@ class Database:
 Start = Callable[..., Interleavings]
 
 
-def listens(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX) as connection:
-        return connection.connect_ex(str(path)) == 0
-
-
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
     """Return a function that starts clients of this class, in place of those of a cluster."""
-    processes = []
+    with ExitStack() as stack:
 
-    def start(source: str, options: str = "{isolation: snapshot}") -> Interleavings:
-        (tmp_path / "database.py").write_text(source)
-        (tmp_path / "mine.yaml").write_text(f"run: sleep 1\nclient: database.py:Database\noptions: {options}\n")
-        system = make_system(str(tmp_path / "mine.yaml"))
-        assert isinstance(system, ExternalSystem)
-        command = [sys.executable, clients.__file__, "client.sock", *system.client_command[1:]]
-        processes.append(subprocess.Popen(command, cwd=tmp_path))
-        system.socket_path = tmp_path / "client.sock"
-        wait_for(lambda: listens(tmp_path / "client.sock"))
-        return Interleavings(system, "n1")
+        def start(source: str, options: str = "{isolation: snapshot}") -> Interleavings:
+            return Interleavings(stack.enter_context(database_in_client(tmp_path, source, options)), "n1")
 
-    yield start
-    for process in processes:
-        process.kill()
-        process.wait()
+        yield start
 
 
 @pytest.mark.long

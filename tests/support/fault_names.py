@@ -9,4 +9,5 @@ RESTART_FAULTS = builtin_faults("restart")
 PACKET_FAULTS = builtin_faults("packet")
 FILE_FAULTS = [name for name in FAULTS.paths if fault_traits(name).damages_files]
 CLIENT_FAULTS = builtin_faults("client")
-SCRIPT_FAULTS = [name for name in FAULTS.paths if fault_traits(name).script_options]
+SCRIPT_FAULTS = [*(name for name in FAULTS.paths if fault_traits(name).script_options), *builtin_faults("promotion")]
+"""These run a command of the user."""

@@ -43,6 +43,8 @@ class ImitatedCluster:
     """Whether followers pass requests on, instead of refusing them."""
     has_heartbeats: bool = False
     monitors: tuple[str, ...] = ()
+    late_port_seconds: float = 0.0
+    """The time until which n3 listens only on the port of its administrators."""
     now: float = 0.0
     killed_at: float = math.inf
     restarted_at: float = math.inf
@@ -62,13 +64,17 @@ class ImitatedCluster:
     def is_down(self, replica):
         return replica == "n1" and self.killed_at <= self.now < self.restarted_at + self.restart_seconds
 
+    def listening_ports(self, replica):
+        number = int(replica[1:])
+        return [9003] if replica == "n3" and self.now < self.late_port_seconds else [8000 + number, 9000 + number]
+
     def sleep(self, seconds):
         self.now += seconds
 
     def respond(self, replica, port, operation, values):
         if operation["path"] == "/status":
             return self.status(self, replica, port)
-        if replica in self.monitors:
+        if replica in self.monitors or port > 9000:
             return 400, {"error": "unknown command"}
         if not self.leader or (replica != self.leader and not self.forwards):
             return 503, {"error": "this replica is not the leader"}
@@ -90,15 +96,14 @@ class ImitatedCluster:
         assert not (learned.failure or learned.problems), learned
         (path := directory / "store.yaml").write_text(start + learned.text)
         load_external_system(str(path))
-        printed = [*learned.summary, *map(" ".join, learned.measurements)]
-        return yaml.safe_load(learned.text), [" ".join(line.split()) for line in printed]
+        return yaml.safe_load(learned.text), [" ".join(line.split()) for line in learned.summary]
 
     def _replace_real_parts(self, monkeypatch):
         cluster = self
 
         class Operations(HttpOperations):
             def connect(self, host, timeout):
-                if cluster.is_down(host):
+                if cluster.is_down(host) or self.port_of(host) not in cluster.listening_ports(host):
                     raise ConnectionRefusedError
                 self._host = host
                 self._timeout = timeout
@@ -110,10 +115,12 @@ class ImitatedCluster:
             def role(self):
                 return None
 
-            def _send(self, operation, values):
+            def port_of(self, host):
                 port = self.options["port"]
-                port = port[int(self._host[1:]) - 1] if isinstance(port, list) else port
-                status, body = cluster.respond(self._host, port, operation, values)
+                return port[int(host[1:]) - 1] if isinstance(port, list) else port
+
+            def _send(self, operation, values):
+                status, body = cluster.respond(self._host, self.port_of(self._host), operation, values)
                 return ServiceResponse(status, HTTPMessage(), json.dumps(body).encode())
 
         class Client(ExternalClient):
@@ -126,7 +133,7 @@ class ImitatedCluster:
         class Cluster(nullcontext):
             replicas = cluster.replicas
             network = SimpleNamespace(apply=lambda _: None)
-            host = SimpleNamespace(listening_ports=lambda _: [])
+            host = SimpleNamespace(listening_ports=cluster.listening_ports)
             deaths = staticmethod(list)
 
             def __init__(self, kind, count, system):

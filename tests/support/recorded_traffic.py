@@ -179,14 +179,14 @@ class ScriptedCluster:
                 )
         return samples
 
-    def checks(self, model="register", max_bytes=1 << 30, anomaly=None):
+    def checks(self, model="register", max_bytes=1 << 30, anomaly=None, routers=()):
         history = self.history()
         result = check(history, model)
         if anomaly:
             result = replace(result, findings=[replace(finding, anomaly=anomaly) for finding in result.findings])
         self.message(20_000, "n1", "n2", {"term": 1}, "/heartbeat", is_lost=True)  # the recording outlasts the proof
         cluster = RecordedCluster(
-            self.wire.recording(max_bytes), "", self.statuses(), dict.fromkeys(REPLICAS, "server")
+            self.wire.recording(max_bytes), "", self.statuses(), dict.fromkeys(REPLICAS, "server"), routers=routers
         )
         return explain_with_recording(with_facts([result]), history, cluster)
 

@@ -56,7 +56,9 @@ class RecordingCluster(FakeCluster):
             self.real_disks = SimpleNamespace(
                 calls=lambda replica: DiskCalls(),
                 lost_bytes_by_file=lambda replica: {},
+                setup_files=lambda replica: [],
                 partial_files=lambda replica: {},
+                direct_files=lambda replica: [],
                 begin_crash=self._recorder("crash"),
                 describe_crash=lambda replicas, tracers, loses_power: {},
                 damage=self._recorder("damage", DamagedFile("file", 1, 0, [])),

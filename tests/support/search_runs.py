@@ -10,7 +10,6 @@ from rashomon.harness.campaign.load import campaign_entries
 from rashomon.harness.checkers.guarantees import guarantee_of
 from rashomon.harness.clusters import capabilities
 from rashomon.harness.crash_points import ANY
-from rashomon.harness.explore.real import subject
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.subject import Subject, load_entry, make_subjects
 from rashomon.harness.explore.real.trials import RunOutcome
@@ -30,7 +29,6 @@ LOST_RESPONSE = {"lose-response": {"from": "n1", "to": "n2", "trigger": {"step":
 @pytest.fixture(autouse=True)
 def capable_machine(monkeypatch):
     """Validate runs as on a machine that supports every fault. Import this fixture to use it."""
-    monkeypatch.setattr(subject, "why_no_tracing", lambda: None)
     monkeypatch.setattr(capabilities, "why_no_disk_errors", lambda: None)
     monkeypatch.setattr(capabilities, "why_no_clock_shifts", lambda: None)
     with capabilities.assuming_namespaces():

@@ -1,15 +1,16 @@
-"""Runs small programs under strace in a replica's directory, and then lets the power fail."""
+"""Runs small programs under the call server in a replica's directory, and then lets the power fail."""
 
 from __future__ import annotations
 
+import ast
 import subprocess
 import sys
 from pathlib import Path
 
 from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
-from rashomon.harness.clusters.executables.traced_start import STRACE, begin_record
-from rashomon.harness.clusters.power import Loss, lose_unsynced
-from tests.support.wired import require_strace
+from rashomon.harness.clusters.disks.files import LocalFiles
+from rashomon.harness.clusters.disks.survey import Loss, ValueSearch
+from rashomon.harness.clusters.power import ReplicaLog
 
 # A Python that was built for an old glibc, such as conda-forge's, has no flags for `os.pwritev` and `os.preadv`.
 CALLS_WITH_FLAGS = """
@@ -29,32 +30,46 @@ from os import *
 libc = ctypes.CDLL(None, use_errno=True)
 def new(name, flags=0): return open(name, O_RDWR | O_CREAT | flags)
 def synced(name, data): f = new(name); write(f, data); fsync(f); close(f)
+def set_disk(**settings): print(settings, flush=True); read(0, 1)
 """
 
 
 class Replica:
     """Has the file `old` when it starts."""
 
-    def __init__(self, parent: Path, prepare: str = "") -> None:
-        self.folder, self.record = parent / 'n1 <"ä>', parent / "record"
+    def __init__(self, server, parent: Path, prepare: str = "") -> None:
+        self.server, self.folder = server, parent / 'n1 <"ä>'
         self.folder.mkdir()
         (self.folder / "old").write_bytes(b"0123456789")
         subprocess.run(["sh", "-euc", prepare], cwd=self.folder, check=True)
-        begin_record(self.record, str(self.folder))
+        self.disk = LocalFiles(self.folder, ReplicaLog(server, "n1"), ())
+        self.disk.log.clear()
+        self.disk.log.track(self.disk.location())
+        self.set_disk(sync_fails=False, slow_ms=0, **self.disk.location())
+
+    def set_disk(self, **settings):
+        return self.server.request("disk", replica="n1", settings=settings)
+
+    def start(self, program: str, name: str = "n1") -> subprocess.Popen:
+        command = self.server.wrap(name, [sys.executable, "-ISc", PRELUDE + program])
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
+        return subprocess.Popen(
+            command, cwd=self.folder, pass_fds=[self.server.descriptor], start_new_session=True, **pipes
+        )
+
+    def execute(self, program: str, name: str = "n1") -> None:
+        """Run a program. It can change its disk with a call such as `set_disk(sync_fails=True)`."""
+        with self.start(program, name) as process:
+            for line in process.stdout:
+                self.set_disk(**ast.literal_eval(line.decode()))
+                process.stdin.write(b".")
+        assert process.returncode == 0
 
     def run(self, *programs: str, partial: PartialWrites = NO_PARTIAL_WRITES) -> Loss:
-        require_strace()
-        for number, program in enumerate(programs):
-            tracing = [*STRACE, "-o", str(self.record / f"{number}.calls")]
-            subprocess.run([*tracing, sys.executable, "-ISc", PRELUDE + program], cwd=self.folder, check=True)
-        return lose_unsynced(self.folder, self.record, partial=partial)
-
-    def was_noted(self, *lines: str, only_failed: bool = False) -> Loss:
-        """Write `lines` as the recorded system calls. In each line, `@` stands for the data directory."""
-        (self.record / "root").write_text("/data")
-        calls = [line.replace("@", "/data").replace(" ", " 1.0 ", 1) for line in lines]
-        (self.record / "0.calls").write_text("\n".join(calls))
-        return lose_unsynced(self.folder, self.record, only_failed)
+        """Run programs one after another, and let the power fail."""
+        for program in programs:
+            self.execute(program)
+        return self.disk.crash(ValueSearch((), 0.0), True, partial)[0]
 
     def files(self) -> dict[str, bytes]:
         files = [path for path in self.folder.rglob("*") if path.is_file() and not path.is_symlink()]

@@ -11,7 +11,7 @@ import pytest
 
 from rashomon.harness.clusters.call_connection import why_no_call_server
 from rashomon.harness.clusters.disks.support import why_no_disk_errors
-from rashomon.harness.clusters.power import why_no_tracing
+from rashomon.harness.clusters.tracing.used_files import why_no_tracing
 
 _CODE = (
     "from rashomon.harness.clusters.networks.wire_process import why_no_namespaces; print(why_no_namespaces() or '')"
@@ -32,7 +32,7 @@ def require_networks(*prefix: str) -> None:
 def require_disk_errors() -> None:
     """Skip the test where writes can't be intercepted; fail in CI, unless the CPU or the kernel is the reason."""
     if reason := why_no_disk_errors():
-        is_required = os.environ.get("CI") == "true" and not why_no_call_server()
+        is_required = os.environ.get("CI") == "true" and not why_no_call_server(only_files=True)
         (pytest.fail if is_required else pytest.skip)(f"needs interception of system calls: {reason}")
 
 

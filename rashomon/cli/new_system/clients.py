@@ -60,8 +60,6 @@ class NewClient:
     """The names of those that the user has yet to set."""
     unserved: list[str] = field(default_factory=list, kw_only=True)
     """The replicas that run another program than the product, such as a coordinator."""
-    measurements: list[tuple[str, str]] = field(default_factory=list, kw_only=True)
-    """The title and the text of a line for each thing that was measured."""
 
 
 def http_client(name: str, ports: Ports, requests: Mapping[str, str], start: ReplicaSetup) -> NewClient:
@@ -100,6 +98,7 @@ def builtin_requests(name: str, system: str, ports: Ports, compose: ComposeSetup
     keys = {"leader_role": builtin.leader_role} | ({"options": options} if options else {})
     client = NewClient(f"{as_yaml(keys)}http:\n{requests}", remarks=[f"They use the built-in requests for {system}."])
     client.workloads = _workloads_of(system)
+    client.is_complete = True
     if system == "vault":
         client.missing.append(
             "Vault must be unsealed, and have version 1 of the key-value engine at kv/: do that in `assemble`, and put "

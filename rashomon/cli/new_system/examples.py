@@ -22,7 +22,7 @@ from rashomon.examples.curl import FoundExamples, find_examples
 from rashomon.examples.example import CommandExample, Example
 from rashomon.examples.guesses import GuessedLines
 from rashomon.examples.labelled_file import sample_file
-from rashomon.examples.labels import has_labels, read_labelled, remarks_on_ignored_labels
+from rashomon.examples.labels import OPERATOR_LINE, has_labels, read_labelled, remarks_on_ignored_labels
 from rashomon.examples.learning import LearnedDescription, Lesson, learn
 from rashomon.examples.lines import LabelledLines
 from rashomon.examples.queues import check_queue_names
@@ -56,6 +56,14 @@ def suggest_examples(start: ReplicaSetup, directory: Path) -> str | None:
     return None
 
 
+def first_example(path: Path, start: ReplicaSetup, program: str) -> Example | None:
+    """Return the likeliest write. Raises `BadInput` if the file or the program cannot be used."""
+    if program:
+        _check_program(program, start)
+    writes = _lines_of(_find_in_file(path, start, program)).first_writes
+    return writes[0].example if writes else None
+
+
 def client_from_examples(
     path: Path, start: ReplicaSetup, port: int | None, *, program: str = "", name: str = "store"
 ) -> NewClient:
@@ -63,8 +71,6 @@ def client_from_examples(
 
     Raises `BadInput` or `ClusterError`.
     """
-    if program:
-        _check_program(program, start)
     found = _find_in_file(path, start, program)
     found.credentials.share_variables(start.passwords)
     learn_secrets(credential.value for credential in found.credentials.known)
@@ -96,6 +102,15 @@ def client_from_examples(
         advice = f". {_ask_to_correct(name, learned.guesses)}" if learned.guesses else ""
         raise BadInput(learned.failure + advice)
     remarks = [f"{visible(learned.sent)}.", "Learned:", *(f"  {visible(line)}" for line in learned.summary)]
+    stated = lines.first_writes[0].example.port
+    inside = [
+        published_ports(service.keys).get(stated or 0) for service in (start.compose.replicas if start.compose else ())
+    ]
+    if stated and not port and {stated, *inside}.isdisjoint(learned.ports):
+        remarks.append(
+            f"No replica has responded at the examples' port {stated}, so they were sent to port {learned.ports[0]}. If that "
+            "is the wrong service, remove the new files, and repeat this command with --port."
+        )
     unset_variables = []
     for credential in found.credentials.known:
         if re.search(rf"\${credential.variable}\b", learned.text) and not credential.is_set:
@@ -109,7 +124,6 @@ def client_from_examples(
     client.is_complete = True
     client.variables = {credential.variable: credential.value for credential in found.credentials.known}
     client.unset_variables = unset_variables
-    client.measurements = learned.measurements
     return client
 
 
@@ -167,7 +181,7 @@ def _draft_of_client(start: ReplicaSetup, examples: Sequence[Example]) -> dict[s
     return {"command": command}
 
 
-def _find_in_file(path: Path, start: ReplicaSetup, program: str = "") -> FoundExamples:
+def read_examples(path: Path) -> str:
     try:
         with open_text(path) as file:
             text = file.read(_MAX_CHARACTERS + 1)
@@ -177,9 +191,15 @@ def _find_in_file(path: Path, start: ReplicaSetup, program: str = "") -> FoundEx
         raise BadInput(
             f"{path} has more than {_MAX_CHARACTERS:,} characters: copy its example commands to a smaller file"
         )
+    return text
+
+
+def _find_in_file(path: Path, start: ReplicaSetup, program: str = "") -> FoundExamples:
+    text = read_examples(path)
     is_own_host = partial(_is_own_host, start)
     if has_labels(text):
         return read_labelled(text, path, program, is_own_host)
+    text = "\n".join("" if OPERATOR_LINE.match(line) else line for line in text.split("\n"))
     found = find_commands(text, program, is_own_host) if program else find_examples(text, path.parent, is_own_host)
     admit_ordinary_keys(found)
     found.remarks[:0] = remarks_on_ignored_labels(text)

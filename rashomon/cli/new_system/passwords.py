@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -16,7 +17,7 @@ from rashomon.secrets.redact import known_secrets, reread_environment
 from rashomon.secrets.set_up import learn_files, learn_script, secret_by_position
 from rashomon.secrets.variables import PasswordVariables, UnclearSecret
 
-_COMMAND_KEYS = ("start", "run", "restart", "after_each_start")
+_COMMAND_KEYS = ("start", "run", "restart", "after_each_start", "promote", "rejoin")
 
 
 def learn_passwords_of_file(path: Path) -> None:
@@ -56,7 +57,7 @@ def without_passwords(start: ReplicaSetup, system: str) -> ReplicaSetup:
 
 def describe_passwords(start: ReplicaSetup) -> Iterator[str]:
     if start.keys.get("passwords"):
-        yield f"The description has no passwords. Runs read them from {start.lines_file}, so keep that file as it is."
+        yield f"Runs read the passwords of the start lines from {start.lines_file}, so keep that file as it is."
     if start.unset_variables:
         yield f"Before a run, set {join_names(start.unset_variables)} to what the description has replaced with that name."
 
@@ -75,10 +76,14 @@ def environment_with(variables: Mapping[str, str]) -> Iterator[None]:
 
 def _replaced(part: Any, variables: PasswordVariables) -> Any:
     if isinstance(part, dict):
-        return {key: _replaced(value, variables) if key in _COMMAND_KEYS else value for key, value in part.items()}
+        return {key: _replaced(value, variables) if _has_commands(key) else value for key, value in part.items()}
     if isinstance(part, list):
         return [_replaced(item, variables) for item in part]
     return variables.substitute(part)
+
+
+def _has_commands(key: str) -> bool:
+    return key in _COMMAND_KEYS or re.fullmatch(r"n\d+", key) is not None  # `promote` may have one for each replica
 
 
 def _text_of(path: Path) -> str:

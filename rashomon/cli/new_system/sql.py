@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import os
 from collections import ChainMap
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from rashomon.cli.compose.logins import login_of
-from rashomon.cli.new_system.clients import NewClient, describe_ports
+from rashomon.cli.new_system.clients import NewClient
 from rashomon.cli.new_system.replicas import ReplicaSetup
 from rashomon.cli.new_system.templates import as_yaml, draft_description
 from rashomon.harness.database_url import DatabaseUrl, is_database_url, parse_url
@@ -56,15 +56,15 @@ def check_url(text: str, is_running: bool) -> None:
     require_software([(f"{url.scheme}:// URLs", DRIVER_BY_SCHEME[url.scheme])])
 
 
-def client_from_url(text: str, start: ReplicaSetup, port: int | None) -> NewClient:
+def client_from_url(text: str, start: ReplicaSetup, port: int | None, after_create: Sequence[str] = ()) -> NewClient:
     """Start the cluster, and return the client that fits it. Raises `BadInput` or `ClusterError`."""
-    check_url(text, is_running="addresses" in start.keys)
     url = parse_url(text)
     usual_variable = PASSWORD_VARIABLE_BY_SCHEME[url.scheme]
     password = url.secrets.get("password") or _password_of_service(start, url) or os.environ.get(usual_variable)
     secrets = {**url.secrets, **({"password": password} if password else {})}
     learn_secrets(secrets.values())
     section: dict[str, Any] = {"url": str(replace(url, secrets={}, servers=url.servers[:1]))}
+    section |= {"after_create": list(after_create)} if after_create else {}
     keys: dict[str, Any] = {"ready_seconds": _COMPOSE_SECONDS} if start.compose else {}
     click.echo("Starting the cluster to find out where it takes writes ...")
     survey = _survey({**start.keys, **keys, "sql": section}, _likely_ports(url, start, port), secrets)
@@ -73,9 +73,11 @@ def client_from_url(text: str, start: ReplicaSetup, port: int | None) -> NewClie
     section["port"] = (
         [port or members[0] for port in survey.port_by_replica.values()] if len(set(members)) > 1 else members[0]
     )
-    has_standbys = len(survey.writers) < len(members)
+    has_standbys = len(survey.writers) < len(members) and not survey.routers
     others = [replica for replica, port in survey.port_by_replica.items() if not port]
     keys |= {"without_clients": others} if others and "run" not in start.keys else {}
+    keys |= {"routers": survey.routers} if survey.routers and "run" not in start.keys else {}
+    keys |= {"options": survey.options} if survey.options else {}
     keys |= {"leader_role": PRIMARY} if has_standbys else {}
     if survey.has_writable_standbys:
         section["primary"] = survey.writers[0]
@@ -90,13 +92,17 @@ def client_from_url(text: str, start: ReplicaSetup, port: int | None) -> NewClie
         if not is_set:
             client.remarks.append(f"Before a run, set the environment variable {variable} to the {secret}.")
             client.unset_variables.append(variable)
-    if (survey.separate and len(members) == 1) or (others and "run" in start.keys):
+    unreached = others if "run" in start.keys else []
+    if unreached := unreached or [replica for replica in survey.separate if replica not in others]:
         client.missing.append(
-            f"A write to a new table on {survey.writers[0]} has not reached {join_names(others)}: add the steps that "
-            "set up the replication of all new tables, remove the new files, and repeat this command."
+            f"A write to a new table has not reached {join_names(unreached)}. If each table has to be distributed, write that "
+            "statement under `sql.after_create`. Otherwise add the steps that set up the replication of all new tables, "
+            "remove the new files, and repeat this command."
         )
     client.keys = as_yaml(keys) if keys else ""
-    client.keys += _section_text(section, url.scheme, has_standbys) + _levels_text(survey)
+    client.keys += _section_text(
+        section, url.scheme, has_standbys, bool(unreached and not after_create)
+    ) + _levels_text(survey)
     client.unserved = others
     client.workloads = "workloads: list-append\n"
     return client
@@ -147,39 +153,29 @@ def _variable_of_secret(start: ReplicaSetup, secret: str, value: str, usual_vari
     return name, os.environ.get(name) == value
 
 
-def _section_text(section: Mapping[str, Any], scheme: str, has_standbys: bool) -> str:
+def _section_text(section: Mapping[str, Any], scheme: str, has_standbys: bool, may_need_distribution: bool) -> str:
     lines = "".join(as_yaml({key: value}) for key, value in section.items()).splitlines()
     if has_standbys:
         lines.append("# standby_reads: false  # sends read-only transactions only to the primary")
+    if may_need_distribution:
+        lines.append(
+            """# after_create: SELECT create_distributed_table('{table}', '{key}')  # follows each CREATE TABLE"""
+        )
     lines.append(f"# sessions: {_SESSIONS_BY_SCHEME[scheme]}  # connections begin with these in turn")
     return "sql:\n" + "".join(f"  {line}\n" for line in lines)
 
 
 def _levels_text(survey: SqlSurvey) -> str:
-    source = (
-        f"what the manual of {survey.product} promises with these settings"
-        if survey.product
-        else "what the names promise"
+    source = f"the manual of {survey.product}" if survey.product else "the names of the levels"
+    return f"levels:  # assumed from {source}: keep those that the cluster promises\n" + "".join(
+        f"  {level}: {promise}\n" for level, promise in survey.levels.items()
     )
-    return f"levels:  # {source}\n" + "".join(f"  {level}: {promise}\n" for level, promise in survey.levels.items())
 
 
 def _describe(survey: SqlSurvey) -> Iterator[str]:
-    port_by_member = {replica: port for replica, port in survey.port_by_replica.items() if port}
-    ports = list(dict.fromkeys(port_by_member.values()))
-    yield f"{survey.product or 'The database'} listens on {describe_ports(ports if len(ports) > 1 else ports[0])}."
-    standbys = [replica for replica in port_by_member if replica not in survey.writers]
-    if standbys:
-        yield f"Writes go to {join_names(survey.writers)}, and appear on {join_names(standbys)}, where clients only read."
-    elif len(survey.writers) > 1:
-        yield f"{join_names(survey.writers)} all take writes, so the clients spread over them."
-    if len(survey.writers) > 1 and survey.has_one_server:
-        yield f"{join_names(survey.writers)} lead to the same server, directly or as its proxy."
     if survey.has_writable_standbys:
         yield f"A standby is not read-only, so writes stay with {survey.writers[0]} even after a failover."
-    for replica in survey.separate:
+    for replica in (replica for replica in survey.separate if not survey.port_by_replica[replica]):
         yield f"{replica} gets no clients, because the writes have not reached it."
     for replica, reason in survey.reason_by_excluded.items():
         yield f"{replica} gets no clients, because it accepts no connection with this URL ({reason})."
-    if not survey.product:
-        yield "This product is unknown, so each level must keep what its name promises: compare `levels` with its manual."

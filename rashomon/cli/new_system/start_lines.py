@@ -21,7 +21,7 @@ from rashomon.start_files.procfile import AFTER_EACH_START, PastedLine, env_file
 _MAX_LISTED = 5
 
 
-def setup_from_start_lines(path: Path) -> ReplicaSetup:
+def setup_from_start_lines(path: Path, client_port: int | None = None) -> ReplicaSetup:
     """Start the lines of a file once, and return the keys that describe them. Raises `BadInput` or `ClusterError`."""
     all_lines = read_start_lines(path)
     pasted = [line for line in all_lines if not line.label]
@@ -30,7 +30,7 @@ def setup_from_start_lines(path: Path) -> ReplicaSetup:
 
     click.echo(f"Trying {counted(len(pasted), 'line')} of {path}, with private files and ports ...")
     try:
-        found = discover(path, pasted, Path.cwd().resolve())
+        found = discover(path, pasted, Path.cwd().resolve(), client_port)
     except SeveralServers as error:
         loading = [f"set -a; . ./{name}; set +a"] if (name := env_file_of(pasted)) else []
         raise ClusterError(f"{error}. {_propose(path, [*loading, *error.lines])}") from None
@@ -79,7 +79,7 @@ def with_restarts(path: Path, lines: Sequence[StartLine], pasted: Sequence[Paste
     result = list(lines)
     index_by_replica = replica_lines(lines)
     for line in pasted:
-        if line.label in ("", AFTER_EACH_START):
+        if not line.label.startswith("restart"):
             continue
         replica = line.label.split()[-1]
         if (index := index_by_replica.get(replica)) is None:

@@ -28,6 +28,7 @@ from rashomon.harness.outcome import CommandOutcome, conclude, conclude_runs
 from rashomon.harness.report.job_summary import SUMMARY_FILE, JobSummary, SummaryRow, SummarySection, append_to_job_page
 from rashomon.harness.report.junit import (
     JUNIT_FILE,
+    case_of_finding,
     case_of_tally,
     case_without_run,
     update_junit_file,
@@ -149,7 +150,7 @@ def publish(
 def publish_junit(
     summary: JobSummary, outcome: CommandOutcome, directory: Path, campaign: str, command: str
 ) -> list[Element]:
-    """Write a JUnit file with a test case for each tally, and return the test cases."""
+    """Write a JUnit file with a test case for each tally and each finding, and return the test cases."""
     cases = []
     # An interrupt or an error outside the runs fails the command, so it must fail the file too.
     is_cut_short = outcome.exit_code != EXIT_AS_EXPECTED and all(tally.as_expected for tally in outcome.tallies)
@@ -160,6 +161,9 @@ def publish_junit(
             cases.append(case_without_run(campaign, f"{command}: {tally.name}", command, reason))
         else:
             cases.append(case_of_tally(campaign, tally, command, directory, [*lines, *summary.notes]))
+        whole = cases[-1]
+        findings = (section for section in summary.sections if section.is_finding and section.case == tally.name)
+        cases += [case_of_finding(whole, finding) for finding in findings]
     with _warning_if_unwritable(directory / JUNIT_FILE):
         directory.mkdir(parents=True, exist_ok=True)
         write_junit_file(directory, campaign, cases)

@@ -16,11 +16,13 @@ from rashomon.harness.history.values import visible
 _STYLE_BY_LABEL = {
     "violated": VERDICT_STYLE["violation"],
     "missing": "red",
+    "accepted": "cyan",
     "silent": "yellow",
     "held": "green",
     "unknown": "yellow",
     "not tested": "dim",
     "thin": "yellow",
+    "later runs": "yellow",
     "not covered": "dim",
 }
 _COLUMN_GAP = 2

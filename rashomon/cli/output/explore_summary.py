@@ -9,6 +9,7 @@ from pathlib import Path
 from rashomon.cli.output.ci import campaign_name, stored_proof, verdict_text
 from rashomon.harness.checkers.text.finding_lines import describe_kind
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis.acceptance.entries import describe_unmatched, summarize_accepted
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.simulation.explore.exploration import CaseResult, Exploration
@@ -40,6 +41,12 @@ def describe_regression_seeds(cases: Sequence[CaseResult]) -> Iterator[str]:
             yield f"Seeds that failed before in {case.spec.case}: {'; '.join(parts)}."
 
 
+def describe_acceptance(cases: Sequence[CaseResult]) -> list[str]:
+    accepted = [damage for case in cases for damage in case.accepted]
+    entries = (entry for case in cases for entry in case.spec.accept)
+    return [*summarize_accepted(accepted), *describe_unmatched(entries, accepted)]
+
+
 def case_cells(case: CaseResult) -> tuple[str, ...]:
     """Return the row of a case, in the table of the terminal and in that of the summary."""
     tally = case.tally
@@ -53,7 +60,7 @@ def summarize_exploration(
     """Summarize the exploration of the campaign file `source`. `failure` is the error that ended it early, if any."""
     cases = exploration.cases
     summary = JobSummary(f"rashomon explore {cases[0].spec.campaign}", CASE_COLUMNS)
-    summary.notes = [*notes, *describe_regression_seeds(cases)]
+    summary.notes = [*notes, *describe_regression_seeds(cases), *describe_acceptance(cases)]
     summary.consistency = exploration.consistency_tables()
     if failure is not None:
         summary.sections.append(SummarySection("The exploration failed", str(failure).splitlines()))
@@ -73,7 +80,8 @@ def _sections(case: CaseResult, source: Path) -> Iterator[SummarySection]:
         lines += [f"shrink: {shrink_command(first.directory)}"] if first.directory and not first.divergence else []
         lines += [*filter(None, [first.problem]), f"run again: {command} --seed {seed}"]
         kinds = "; ".join(describe_kind(*finding.kind) for finding in findings)
-        yield SummarySection(f"{case.spec.case}, seed {seed}: {kinds}", lines, case.tally.as_expected, case.spec.case)
+        title = f"{case.spec.case}, seed {seed}: {kinds}"
+        yield SummarySection(title, lines, case.tally.as_expected, case.spec.case, is_finding=True)
     for outcome, runs in (("failed", case.failed), ("unknown", case.undecided)):
         for seed, reason in runs[:1]:
             lines = [*reason.splitlines(), f"run again: {command} --seed {seed}"]

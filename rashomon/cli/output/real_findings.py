@@ -12,11 +12,13 @@ from rich.markup import escape
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.real_progress import describe_finding, print_cause, result_of
 from rashomon.cli.output.terminal import print_indented, print_plain
+from rashomon.harness.diagnosis.acceptance.entries import narrowest_entries
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding
 from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
 from rashomon.harness.history.flow_trials import FindingKey
+from rashomon.harness.history.scenes import SCENE_SECONDS
 from rashomon.harness.sources import source_of
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.text import counted
@@ -128,6 +130,8 @@ class FindingPrinter:
             parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
             parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
             out.print(f"  {'; '.join(parts)}", markup=False)
+        if line := narrowest_entries(finding.behaviors):
+            print_plain(out, f"  {line}")
         if (report := Path(finding.folder) / "report.html").exists():
             print_plain(out, f"  report: {report}")
         print_plain(out, f"  repeat: {repeat_command(self._search, number, self._directory, self._campaign)}")
@@ -180,6 +184,8 @@ def describe_trial(search: Search, trial: Trial) -> str:
         return f"{rest}the {kind} {name}{faults} ({counted(case.replicas, 'replica')})"
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     seconds = f"up to {case.duration_seconds:g} s" if case.skip_idle_time else f"{case.duration_seconds:g} s"
+    if scene_seconds := case.workload.options.get(SCENE_SECONDS):
+        seconds += f" after {scene_seconds:g} s of generated scenes"
     if case.ballast_mib:
         seconds += f" plus up to {case.ballast_mib:g} MiB of ballast"
     length = counted(len(case.nemesis.streams), "step") if case.has_request_steps else seconds

@@ -10,12 +10,14 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.cli.output.real_coverage import describe_kinds, describe_left_out
+from rashomon.cli.output.scenes import print_scene
 from rashomon.cli.output.story import print_crash_evidence
 from rashomon.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain
 from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_KEPT
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
@@ -108,6 +110,8 @@ def print_outcome(
             markup=False,
         )
     _print_findings_of_run(out, state, trial, outcome, printed)
+    for sentence in summarize_accepted(outcome.guarantees.accepted if outcome.guarantees else ()):
+        print_indented(out, f"    {escape(sentence)}", "      ")
     if outcome.missed_chance:
         print_indented(out, f"    [yellow]{escape(outcome.missed_chance)}[/]", "      ")
     if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
@@ -167,6 +171,7 @@ def print_cause(out: Console, label: str, finding: RealFinding) -> None:
     for sentence in (*crashes, *proof, *facts):
         print_indented(out, f"  {escape(sentence)}", "    ")
     for proved in result.findings[finding.proof :][:1]:
+        print_scene(out, proved.scene, "  ")
         print_crash_evidence(out, proved, result.directory, "  ")
 
 

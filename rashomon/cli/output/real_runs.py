@@ -24,6 +24,7 @@ from rashomon.cli.output.real_progress import (
 from rashomon.cli.output.terminal import LiveDisplay, print_indented
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.explore.budget import ExplorationBudget
+from rashomon.harness.explore.real.allowances import describe_allowances
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -101,17 +102,24 @@ class SearchPrinter:
     def acceptance(self, outcome: RunOutcome) -> None:
         print_acceptance(self.out, outcome)
 
-    def interruption(self) -> None:
-        self.out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
+    def interruption(self, is_time_up: bool) -> None:
+        self.out.print(
+            f"[yellow]{'The time is up' if is_time_up else 'Interrupted'}[/]: the next invocation will repeat this run."
+        )
 
     def outcome(self, trial: Trial, outcome: RunOutcome, earlier_plan: Plan, earlier_max_clients: int | None) -> None:
         print_outcome(self.out, self.search.state, trial, outcome, self._diagnosis_by_number)
         if (fewer := earlier_plan.learned.max_clients) != earlier_max_clients:
             self.out.print(f"    The load was too high, so later runs have at most {fewer} clients.")
+        if contradiction := self.search.state.runs[-1].contradiction:
+            print_indented(self.out, f"    {contradiction}", "    ")
         if trial.purpose == "flow":
             self._findings.finish_flow(trial, outcome)
         self._has_printed_finding = bool(outcome.flow_findings)
         plan = self.search.plans[trial.subject]
+        for sentence in describe_allowances(plan.subject.allowances):
+            if sentence not in describe_allowances(earlier_plan.subject.allowances):
+                print_indented(self.out, f"    {escape(sentence)}", "    ")
         if plan.pattern_names != earlier_plan.pattern_names:
             print_indented(self.out, f"  {escape(describe_new_plan(plan))}", "    ")
 

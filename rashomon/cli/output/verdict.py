@@ -16,6 +16,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.cli.output.scenes import print_scene
 from rashomon.cli.output.story import (
     print_crash_evidence,
     print_explanation,
@@ -194,6 +195,7 @@ def _print_findings(
         if proof_lines is not None:
             lines = lines._replace(details=(*lines.details[:proof_lines], _REST_OMITTED))
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, _INDENT, after="" if index else result.headline)
+        print_scene(out, finding.scene, _INDENT)
         print_explanation(out, finding, with_messages=with_messages and not index)
         print_crash_evidence(out, finding, result.directory, _INDENT)
     labels = dict.fromkeys(split_finding(finding.checker, finding.anomaly, "").label for finding in findings)

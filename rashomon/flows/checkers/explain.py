@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import takewhile
-
-import yaml
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.flows.checkers.causes import RaceCause, held_message
@@ -38,6 +35,7 @@ from rashomon.harness.history.flow_trials import (
 )
 from rashomon.harness.history.response_patterns import as_text
 from rashomon.harness.history.values import single_line
+from rashomon.harness.spec.accept import accept_line
 from rashomon.harness.text import counted, join_names, list_first
 
 _MAX_ROWS = 8
@@ -144,9 +142,7 @@ def _accepting_entries(causes: Sequence[FlowCause], damage: set[str]) -> str:
         subjects = [{"interrupted": action, "by": sorted(faults)} for action in actions]
     else:
         subjects = [{"pairs": sorted({tuple(sorted(plan.routes_of(schedule.actions))) for schedule in schedules})}]
-    entries = [{**subject, "damage": sorted(damage), "reason": "known bug"} for subject in subjects]
-    text = yaml.safe_dump(entries, default_flow_style=True, sort_keys=False, allow_unicode=True, width=math.inf)
-    return f"accept: {text.strip()}"
+    return accept_line({**subject, "damage": sorted(damage)} for subject in subjects)
 
 
 def _describe_new_bodies(model: SerialModel, trial: FlowTrial) -> Iterator[str]:

@@ -1,14 +1,15 @@
-"""A program that injects clock and disk faults into unmodified replicas, on Linux on x86-64, without root or a compiler.
+"""A program that injects clock and disk faults into unmodified replicas, on Linux, without root or a compiler.
 
 A local cluster starts one call server (`clusters/call_connection.py`), and starts each replica under a seccomp filter that
-passes a few system calls to the server; see seccomp_unotify(2). The server does not use ptrace, because a process can have only
-one tracer, and power loss and `sync-fails` need strace. The server runs outside the replicas, so it is neither paused nor
-killed with them. In a Compose project, each intercepted service has its own server (`clusters/interception/`).
+passes a few system calls to the server; see seccomp_unotify(2). The server runs outside the replicas, so it is neither paused
+nor killed with them. In a Compose project, each intercepted service has its own server (`clusters/interception/`).
 
 | module        | job |
 |---|---|
 | server        | the event loop, and the requests of the harness |
 | disks         | chooses the writes and syncs that reach the server, and fails or delays them |
+| undo_log      | follows the changes and syncs of a replica's files, for power loss and `sync-fails` |
+| undo_file     | keeps the durable content of one file |
 | points        | counts a replica's crash points, and holds it at one of them |
 | point_names   | names the crash point of a call |
 | files         | finds the file that a call changes |
@@ -21,15 +22,16 @@ killed with them. In a Compose project, each intercepted service has its own ser
 
 Design decisions:
 
-**Clock jumps of real replicas use seccomp notifications, not ptrace.** A process can have only one tracer, and power
-loss needs strace. A program's vDSO is patched at its start, when no thread can be executing that code, and a jump
-changes only an offset. Absolute deadlines are shifted too: otherwise every timed wait would last longer by the offset,
-and a correct system would stall.
+**A clock jump changes only an offset.** A program's vDSO is patched at its start, when no thread can be executing that code.
+Absolute deadlines are shifted too: otherwise every timed wait would last longer by the offset, and a correct system would
+stall.
 
-**Disk errors use the same notifications.** strace can inject errors, but cannot start and stop doing so while a program
-runs. A process can have only one seccomp listener, so `call_server/` serves both clocks and disks. Its filter outranks
-that of strace, so with `sync-fails` strace stops at every system call. It then sees the injected errors, and
-`clusters/tracing/` knows which writes to drop. `clusters/disks/` keeps the state of each replica's disk.
+**One server has all faults,** because a process can have only one seccomp listener. `clusters/disks/` keeps the state of each
+replica's disk.
+
+**Power loss uses an undo log.** Before a change, the server saves the affected pages, and at a sync it forgets them. A restored
+page has content that it really had, no earlier than its last sync, and Linux may store unsynced pages in any order. Copies of
+whole files at each sync would be too slow, and FUSE and loop devices need privileges.
 
 **A crash point holds a call before the kernel executes it.** The harness can then take any time to kill the replica, and
 still hits a window of microseconds. The server only counts and holds. The choice among the points needs all replicas, so

@@ -1,7 +1,4 @@
-"""The clock calls that reach the call server: the seccomp filter that selects them, and their handlers.
-
-A call that this filter suspends is hidden from strace, so the filter must not select any call that power loss traces.
-"""
+"""The clock calls that reach the call server: the seccomp filter that selects them, and their handlers."""
 
 from __future__ import annotations
 
@@ -20,7 +17,7 @@ from rashomon.harness.call_server.machine_code import (
     TRUE_TIME_MARK,
 )
 from rashomon.harness.call_server.notifications import SuspendedCall
-from rashomon.harness.call_server.process import INACCESSIBLE, TRACER, ProcessClocks, name_of, process_id
+from rashomon.harness.call_server.process import INACCESSIBLE, ProcessClocks, process_id
 from rashomon.harness.call_server.replica import ReplicaOffsets
 from rashomon.harness.call_server.waits import HeldFutexWait, HeldSleep
 from rashomon.harness.linux import MICROSECOND, SECOND
@@ -67,7 +64,7 @@ def _prepare_program(tid: int, replica: ReplicaOffsets) -> None:
     glibc, musl and Go do that right after an exec. The program has not read a clock yet, and has no other thread that could be
     executing the code that is overwritten.
     """
-    if (replica.is_container or tid != replica.supervisor) and name_of(tid) != TRACER:
+    if replica.is_container or tid != replica.supervisor:
         with closing(ProcessClocks(tid)) as process:
             if not process.is_redirected:
                 process.redirect(replica.offsets_ns)

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import errno
-import os
-import re
 import time
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from pathlib import Path
 
 from rashomon.harness.call_server.files import (
     COPIES,
@@ -19,15 +16,18 @@ from rashomon.harness.call_server.files import (
     WRITES,
     FileLocation,
     as_ordinary_call,
-    descriptor_of,
+    is_synchronous,
     punches_hole,
+    state_of_descriptor,
 )
 from rashomon.harness.call_server.notifications import SuspendedCall
+from rashomon.harness.linux.native import Syscall
 from rashomon.harness.linux.seccomp import ArgumentTest
-from rashomon.harness.linux.x86_64 import Syscall
 
 _MS_SYNC = 4
-_RWF_DSYNC_OR_SYNC = 6
+
+ASYNCHRONOUS_SETUPS = (Syscall.IO_URING_SETUP, Syscall.IO_SETUP)
+"""The calls that fail if the filter selects them, because their requests would bypass it or the undo log."""
 
 TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
     **dict.fromkeys((*WRITES, *COPIES, *SYNCS, Syscall.IO_SUBMIT, Syscall.IO_URING_SETUP), ()),
@@ -48,7 +48,7 @@ class InterceptedDisk(FileLocation):
     held_syncs: dict[int, tuple[SuspendedCall, float]] = field(default_factory=dict)
     """For each thread that waits for a slow sync, its call and the time at which the wait began."""
     refused_at: float | None = None
-    """When the replica's current processes were last denied io_uring, on the monotonic clock."""
+    """When the replica's current processes were last denied asynchronous I/O, on the monotonic clock."""
 
     @property
     def is_faulty(self) -> bool:
@@ -59,7 +59,7 @@ class InterceptedDisk(FileLocation):
         is_faulty = self.is_faulty
         if call.number == Syscall.IO_SUBMIT and is_faulty:
             call = as_ordinary_call(call)
-        if call.number == Syscall.IO_URING_SETUP:  # its requests would bypass the filter
+        if call.number in ASYNCHRONOUS_SETUPS:
             self.refused_at = time.monotonic()
             call.finish(-errno.ENOSYS)
         elif not is_faulty or call.number == Syscall.IO_SUBMIT or punches_hole(call) or not self.file_of(call):
@@ -87,6 +87,7 @@ class InterceptedDisk(FileLocation):
     def _finish_sync(self, call: SuspendedCall) -> None:
         if self.sync_fails:
             self.counts["failed_syncs"] += 1
+            call.listener.observe(call, True)
             call.finish(-errno.EIO)
         else:
             call.pass_to_kernel()
@@ -94,9 +95,6 @@ class InterceptedDisk(FileLocation):
 
 def _is_sync(call: SuspendedCall) -> bool:
     """Return whether a call waits for the disk, as a write to a file with `O_SYNC` or `O_DSYNC` also does."""
-    if call.number in SYNCS or (call.number == Syscall.PWRITEV2 and call.arguments[5] & _RWF_DSYNC_OR_SYNC):
-        return True
     with suppress(OSError):
-        flags = re.search(rb"flags:\s+(\d+)", Path(f"/proc/{call.tid}/fdinfo/{descriptor_of(call)}").read_bytes())
-        return bool(flags and int(flags[1], 8) & os.O_DSYNC)
+        return call.number in SYNCS or is_synchronous(call, state_of_descriptor(call)[1])
     return False

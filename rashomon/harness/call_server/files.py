@@ -15,9 +15,10 @@ from typing import NamedTuple
 
 from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.linux import int32
+from rashomon.harness.linux.native import Syscall
 from rashomon.harness.linux.seccomp import ArgumentTest
 from rashomon.harness.linux.tracing import BadAddress, TraceeMemory
-from rashomon.harness.linux.x86_64 import Syscall
+from rashomon.harness.logged_files import DELETED
 
 COPIES = (Syscall.SPLICE, Syscall.COPY_FILE_RANGE)
 """The calls that write to the descriptor in their third argument."""
@@ -28,9 +29,10 @@ PUNCH_HOLE = 2
 """The flag of `fallocate` with which it discards data."""
 
 _AT_FDCWD = -100
-_DELETED = " (deleted)"
-"""What /proc appends to the path by which a file was opened, once that path has been removed."""
 _MAX_SYMBOLIC_LINKS = 40
+_MAX_BUFFERS = 1024
+_RWF_DSYNC_OR_SYNC, _RWF_APPEND, _RWF_NOAPPEND = 0x6, 0x10, 0x20
+_NO_OFFSET = 2**64 - 1
 _IOCB = "12xIH2xI"  # struct iocb of <linux/aio_abi.h>: aio_rw_flags, aio_lio_opcode, aio_fildes
 _CALL_BY_OPCODE = {1: Syscall.PWRITEV2, 2: Syscall.FSYNC, 3: Syscall.FDATASYNC, 8: Syscall.PWRITEV2}
 """The ordinary calls that correspond to IOCB_CMD_PWRITE, IOCB_CMD_FSYNC, IOCB_CMD_FDSYNC and IOCB_CMD_PWRITEV."""
@@ -97,6 +99,15 @@ class FileCall(NamedTuple):
         return f"{self.verb} {' to '.join(self.names)}"
 
 
+class WriteCall(NamedTuple):
+    offset: int | None
+    """None for an append."""
+    length: int
+    is_positioned: bool
+    """Whether the call states its offset, so that no other thread can change it."""
+    is_direct: bool
+
+
 @dataclass
 class FileLocation:
     """Where the files of a replica are."""
@@ -122,26 +133,24 @@ class FileLocation:
             name = self.file_of(call)
             return FileCall("truncate" if punches_hole(call) else verb, [name]) if name else None
         if call.number in _PATH_CALLS:
-            with suppress(OSError, BadAddress), closing(TraceeMemory(call.tid)) as memory:
-                return self._change_by_path(call, memory)
+            with suppress(OSError, BadAddress):
+                return self._change_by_path(call)
         return None
 
     def file_of(self, call: SuspendedCall) -> str | None:
         """Return the name of the replica's file that a write or a sync refers to, or None for any other file."""
         try:
             if call.number != Syscall.MSYNC:
-                return self._name_of_link(call.tid, f"/proc/{call.tid}/fd/{descriptor_of(call)}")
-            return next(filter(None, (self._name_of_mapped(call.tid, path) for path in _mapped_files(call))), None)
+                return self.name_of_link(call.tid, link_of(call))
+            return next(
+                filter(None, (self._name_of_mapped(call.tid, path) for path, _, _ in mapped_ranges(call))), None
+            )
         except OSError:  # the descriptor is invalid, or the thread has ended
             return None
 
-    def _change_by_path(self, call: SuspendedCall, memory: TraceeMemory) -> FileCall | None:
-        verb, positions, has_directories, follows_link = _PATH_CALLS[call.number]
-        flags = 0
-        if verb == "open":
-            flags = _open_flags(call, memory, positions[0] + 1)
-            follows_link = not flags & (os.O_EXCL | os.O_NOFOLLOW)
-        paths = [_path_argument(call, memory, position, has_directories, follows_link) for position in positions]
+    def _change_by_path(self, call: SuspendedCall) -> FileCall | None:
+        verb = _PATH_CALLS[call.number].verb
+        paths, flags = paths_of(call)
         exists = os.path.lexists(paths[0])
         if verb == "open":
             if not flags & (os.O_TRUNC if exists else os.O_CREAT):
@@ -157,29 +166,30 @@ class FileLocation:
         """Return the name of a directory entry that may not exist yet."""
         parent = os.open(path.parent, os.O_PATH)
         try:
-            directory = self._name_of_link(tid, f"/proc/self/fd/{parent}")
+            directory = self.name_of_link(tid, f"/proc/self/fd/{parent}")
         finally:
             os.close(parent)
         name = directory and str(Path(directory, path.name))
         return None if name in self.spared else name
 
-    def _name_of_link(self, tid: int, link: str) -> str | None:
+    def name_of_link(self, tid: int, link: str) -> str | None:
+        """Return the name of the replica's file to which a link in /proc leads, or None for any other file."""
         shown = os.readlink(link)
         if not shown.startswith("/"):
             return None
         status = os.stat(link)
-        if shown.endswith(_DELETED) and status.st_nlink:
+        if shown.endswith(DELETED) and status.st_nlink:
             shown = self._other_path(tid, shown, status) or shown
         return self._name_of(tid, shown, status)
 
     def _name_of_mapped(self, tid: int, shown: str) -> str | None:
-        return self._name_of(tid, shown, None if shown.endswith(_DELETED) else os.stat(_in_root(tid, shown)))
+        return self._name_of(tid, shown, None if shown.endswith(DELETED) else os.stat(_in_root(tid, shown)))
 
     def _name_of(self, tid: int, shown: str, status: os.stat_result | None) -> str | None:
         """Return the name of a file or directory. `shown` is its path as the replica sees it."""
         if status and not (stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)):
             return None
-        is_deleted = shown.endswith(_DELETED)
+        is_deleted = shown.endswith(DELETED)
         if is_deleted and os.path.dirname(shown) == "/":  # shared memory, such as `/memfd:name`
             return None
         if self.mounts:
@@ -244,7 +254,48 @@ def writes_to_path(call: SuspendedCall) -> bool:
 
 
 def descriptor_of(call: SuspendedCall) -> int:
-    return int32(call.arguments[2 if call.number in COPIES else 0])
+    return int32(call.arguments[2 if call.number in COPIES else 4 if call.number == Syscall.MMAP else 0])
+
+
+def link_of(call: SuspendedCall) -> str:
+    return f"/proc/{call.tid}/fd/{descriptor_of(call)}"
+
+
+def state_of_descriptor(call: SuspendedCall) -> tuple[int, int]:
+    """Return the offset and the flags of the open file that a call uses."""
+    with open(f"/proc/{call.tid}/fdinfo/{descriptor_of(call)}", "rb", buffering=0) as file:
+        _, offset, _, flags = file.read(128).split()[:4]
+    return int(offset), int(flags, 8)
+
+
+def is_synchronous(call: SuspendedCall, flags: int) -> bool:
+    """Return whether a write through a descriptor with these flags waits for the disk."""
+    return bool(flags & os.O_DSYNC or _options_of(call) & _RWF_DSYNC_OR_SYNC)
+
+
+def describe_write(call: SuspendedCall, offset: int, flags: int) -> WriteCall:
+    """Describe one of the `WRITES` or `COPIES`, given the state of its descriptor."""
+    number, arguments, options = call.number, call.arguments, _options_of(call)
+    length, position = arguments[4 if number in COPIES else 3 if number == Syscall.SENDFILE else 2], _NO_OFFSET
+    if number in (Syscall.WRITEV, Syscall.PWRITEV, Syscall.PWRITEV2):
+        length = sum(_read_words(call, arguments[1], 2 * min(length, _MAX_BUFFERS))[1::2])
+    if number in (Syscall.PWRITE64, Syscall.PWRITEV, Syscall.PWRITEV2):
+        position = arguments[3]
+    elif number in COPIES and arguments[3]:
+        (position,) = _read_words(call, arguments[3], 1)
+    is_direct = bool(flags & os.O_DIRECT)
+    if options & _RWF_APPEND or (flags & os.O_APPEND and not options & _RWF_NOAPPEND):
+        return WriteCall(None, length, False, is_direct)
+    return WriteCall(offset if position == _NO_OFFSET else position, length, position != _NO_OFFSET, is_direct)
+
+
+def _options_of(call: SuspendedCall) -> int:
+    return call.arguments[5] if call.number == Syscall.PWRITEV2 else 0
+
+
+def _read_words(call: SuspendedCall, address: int, count: int) -> tuple[int, ...]:
+    with closing(TraceeMemory(call.tid)) as memory:
+        return memory.unpack(f"{count}Q", address)
 
 
 def punches_hole(call: SuspendedCall) -> bool:
@@ -269,6 +320,17 @@ def _is_within(path: str, directory: str) -> bool:
 def _relative_path(path: str, directory: str) -> str:
     """Like the slower `os.path.relpath`, for a normalized path within the directory."""
     return path.removeprefix(directory.rstrip("/")).lstrip("/") or "."
+
+
+def paths_of(call: SuspendedCall) -> tuple[list[Path], int]:
+    """Return the paths that a call changes, and its flags if it opens a file."""
+    verb, positions, has_directories, follows_link = _PATH_CALLS[call.number]
+    flags = 0
+    if verb == "open":
+        flags = _open_flags(call, positions[0] + 1)
+        follows_link = not flags & (os.O_EXCL | os.O_NOFOLLOW)
+    with closing(TraceeMemory(call.tid)) as memory:
+        return [_path_argument(call, memory, position, has_directories, follows_link) for position in positions], flags
 
 
 def _path_argument(
@@ -303,20 +365,20 @@ def _resolve(tid: int, start: Path, path: Path, follows_link: bool) -> Path:
     return resolved
 
 
-def _open_flags(call: SuspendedCall, memory: TraceeMemory, position: int) -> int:
+def _open_flags(call: SuspendedCall, position: int) -> int:
     if call.number == Syscall.CREAT:
         return os.O_CREAT | os.O_TRUNC
     if call.number == Syscall.OPENAT2:
-        return memory.unpack("Q", call.arguments[position])[0]  # the first field of struct open_how
+        return _read_words(call, call.arguments[position], 1)[0]  # the first field of struct open_how
     return call.arguments[position]
 
 
-def _mapped_files(call: SuspendedCall) -> list[str]:
-    """Return the files that have a shared mapping in the address range of an `msync`."""
+def mapped_ranges(call: SuspendedCall) -> Iterator[tuple[str, int, int]]:
+    """Yield the path and the range of each file that has a shared mapping in the addresses of an `msync`."""
     address, length = call.arguments[:2]
     maps = Path(f"/proc/{call.tid}/maps").read_bytes()
-    return [
-        os.fsdecode(path)
-        for start, end, path in re.findall(rb"^(\w+)-(\w+) ...s [^/\n]*(/.*)", maps, re.MULTILINE)
-        if int(start, 16) < address + length and address < int(end, 16)
-    ]
+    for *numbers, path in re.findall(rb"^(\w+)-(\w+) ...s (\w+) [^/\n]*(/.*)", maps, re.MULTILINE):
+        start, end, offset = (int(number, 16) for number in numbers)
+        first, last = max(start, address), min(end, address + length)
+        if first < last:
+            yield os.fsdecode(path), offset + first - start, offset + last - start

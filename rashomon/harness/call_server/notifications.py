@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 import struct
+from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -27,6 +28,8 @@ class FilterListener:
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
+        self.observe: Callable[[SuspendedCall, bool], None] = lambda call, has_failed: None
+        """Is told of each call just before the kernel gets it, and of each sync that a fault fails."""
         with suppress(OSError):  # since Linux 6.6, a caller and the server can take turns on one CPU, which is faster
             fcntl.ioctl(descriptor, _SET_FLAGS, _SYNC_WAKE_UP)
 
@@ -79,6 +82,7 @@ class SuspendedCall(NamedTuple):
         return has_signal
 
     def pass_to_kernel(self) -> None:
+        self.listener.observe(self, False)
         self.listener.request(_SEND, _RESPONSE.pack(self.cookie, 0, 0, _FLAG_CONTINUE))
 
     def finish(self, result: int) -> None:

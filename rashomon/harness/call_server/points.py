@@ -11,7 +11,6 @@ from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.call_server.point_names import PointNames, Risk
 from rashomon.harness.crash_points import ANY, START, HeldCall, PassedPoint, digest_of, is_selected
 
-_MAX_POINTS_PER_RESPONSE = 60
 _SEQUENCE_SECONDS = 0.25
 """Calls that come within this time belong to one sequence, such as a snapshot."""
 
@@ -89,8 +88,8 @@ class PointWatch:
         return list(self._waiting_by_thread.values())
 
     def take_passed(self) -> list[PassedPoint]:
-        """Return the points that were passed since the last call, as far as they fit into a response."""
-        points = list(self._passed)[:_MAX_POINTS_PER_RESPONSE]
+        """Return the points that were passed since the last call."""
+        points = list(self._passed)
         self._reported.update(points)
         return [PassedPoint(point, self._passed.pop(point), self._is_minor_by_point[point]) for point in points]
 

@@ -15,8 +15,6 @@ from rashomon.harness.linux.x86_64 import parse_listing
 
 INACCESSIBLE = (OSError, BadAddress)
 """The errors from a process that has ended, is in the middle of an exec, or forbids access to its memory."""
-TRACER = "strace"
-"""The program that keeps the true clock, because a power loss compares its timestamps with those of files."""
 
 _CODE, _POSITIONS_BY_LABEL = parse_listing(LISTING)
 
@@ -93,6 +91,6 @@ def _with_descendants(pending: list[int], children: dict[int, list[int]]) -> dic
             # The main thread can exit before the others, and its memory is then inaccessible.
             tids = (int(task.name) for task in Path(f"/proc/{pid}/task").iterdir())
             live = next((tid for tid in tids if thread_state(tid)[0] not in "ZX"), None)
-            if live and (name := name_of(pid)) != TRACER:
-                names_by_tid[live] = name
+            if live:
+                names_by_tid[live] = name_of(pid)
     return names_by_tid

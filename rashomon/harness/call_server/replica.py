@@ -36,14 +36,14 @@ class ReplicaOffsets:
         """
         self.offsets_ns[kind] = offset_ns
         self._readers[kind].clear()
-        for _, process in _redirected(self._programs()):
+        for _, process in _redirected(self.programs()):
             with suppress(*INACCESSIBLE):
                 process.set_reporting(kind, True)
         self.synchronize()
 
     def synchronize(self) -> None:
         """Update the processes that have an outdated offset."""
-        for _, process in _redirected(self._programs()):
+        for _, process in _redirected(self.programs()):
             with suppress(*INACCESSIBLE):
                 for kind in ClockKind:
                     if process.offset_ns(kind) != self.offsets_ns[kind]:
@@ -61,7 +61,7 @@ class ReplicaOffsets:
 
     def observe(self, kind: ClockKind) -> dict[str, Any]:
         """Return the reported readings of a clock, and check the offset in the memory of every process."""
-        names_by_tid, shifted = self._programs(), set()
+        names_by_tid, shifted = self.programs(), set()
         for tid, process in _redirected(names_by_tid):
             with suppress(*INACCESSIBLE):
                 if process.offset_ns(kind) == self.offsets_ns[kind]:
@@ -73,7 +73,8 @@ class ReplicaOffsets:
             "unreached": [(tid, name) for tid, name in names_by_tid.items() if tid not in shifted],
         }
 
-    def _programs(self) -> dict[int, str]:
+    def programs(self) -> dict[int, str]:
+        """Return a live thread and the name of each of the replica's processes."""
         if self.supervisor is None:
             return {}
         return programs_in_container(self.supervisor) if self.is_container else programs_of(self.supervisor)

@@ -2,17 +2,24 @@
 
 | request | keys | response |
 |---|---|---|
-| `filter`  | `clocks`, `disks`, `points`: whether to select these calls | the seccomp filter for replicas, in hexadecimal |
+| `filter`  | `clocks`, `disks`, `points`, `undo`: whether to select these calls | the seccomp filter, in hexadecimal |
 | `started` | `replica`, `pid`, the filter's listener as an attached descriptor, and optionally `is_container` | none |
 | `set`     | `replica`, `clock` (`wall` or `monotonic`), `offset_ns` | null |
 | `observe` | `replica`, `clock` | see `ReplicaOffsets.observe` |
 | `disk`    | `replica`, and `settings` for its `InterceptedDisk` | the faults of the disk, and its counters |
-| `refusal` | `replica` | the seconds since its current processes were last denied io_uring, or null |
+| `refusal` | `replica` | the seconds since its current processes were last denied asynchronous I/O, or null |
+| `track`   | `replica`, and the `location` of the files that its undo log covers from now on | null |
+| `sync`    | `replica`, all of whose files count as synced | null |
+| `take`    | `replica`, and `since` when its calls count | an error that may have hidden a sync, and each `LoggedFile` |
+| `clear`   | `replica`, whose undo log is emptied | null |
 | `watch`   | `replica`, whose crash points are counted from now on | null |
 | `release` | `replica` | null |
 | `select`  | `replica`, and the arguments of `PointWatch.select` | null |
 | `held`    | `replica` | its `HeldCall`, or null |
 | `passed`  | `replica` | each `PassedPoint` since the last such request |
+
+A response is a line of JSON, and may take several packets. The scripts of a replica start under the name `REPLICA/script`, so
+that no fault affects them.
 """
 
 from __future__ import annotations
@@ -24,10 +31,13 @@ import socket
 import sys
 import time
 from collections import defaultdict
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
-from rashomon.harness.call_server import clocks, disks, files
+from rashomon.harness.call_server import clocks, disks, files, undo_log
 from rashomon.harness.call_server.machine_code import ClockKind
 from rashomon.harness.call_server.notifications import RESTART, RESTART_OR_FAIL, FilterListener, SuspendedCall
 from rashomon.harness.call_server.points import PointWatch
@@ -36,6 +46,15 @@ from rashomon.harness.call_server.waits import POLL_SECONDS, HeldSleep, finish_d
 from rashomon.harness.linux.seccomp import build_notifying_filter
 
 _MAX_REQUEST_BYTES = 1 << 17
+_PACKET_BYTES = 1 << 16
+_TESTS_BY_KIND = (
+    ("clocks", clocks.TESTS_BY_CALL),
+    ("disks", disks.TESTS_BY_CALL),
+    ("undo", undo_log.TESTS_BY_CALL),
+    ("points", files.TESTS_BY_CALL),
+)
+"""Where two kinds test the arguments of the same call, the later test selects more."""
+_FILE_CALLS = {*disks.TESTS_BY_CALL, *files.TESTS_BY_CALL, *undo_log.TESTS_BY_CALL}
 _SIGNAL_POLL_SECONDS = 0.01
 _RECHECK_SECONDS = (0.05, 0.5)
 """When to check a replica's processes again after a jump. A child whose fork was in progress has copied the old offset."""
@@ -52,6 +71,7 @@ class CallServer:
         self._replicas: defaultdict[str, ReplicaOffsets] = defaultdict(ReplicaOffsets)
         self._disks: defaultdict[str, disks.InterceptedDisk] = defaultdict(disks.InterceptedDisk)
         self._watches: dict[str, PointWatch] = {}
+        self._logs: dict[str, undo_log.UndoLog] = {}
         self._starts_by_descriptor: dict[int, tuple[FilterListener, str, int]] = {}
         self._waits: list[HeldSleep] = []
         self._rechecks: list[tuple[float, str]] = []
@@ -109,7 +129,7 @@ class CallServer:
         if call.number in files.WRITES and not self._may_affect_write(replica, call):  # the most frequent case
             call.pass_to_kernel()
             return
-        if call.number in disks.TESTS_BY_CALL or call.number in files.TESTS_BY_CALL:
+        if call.number in _FILE_CALLS:
             self._serve_file_call(replica, call)
         else:
             self._serve_clock_call(replica, call)
@@ -132,7 +152,7 @@ class CallServer:
         watch = self._watches.get(replica)
         if watch and (change := disk.change_of(call)) and watch.holds(call, change):
             return
-        if call.number in disks.TESTS_BY_CALL:
+        if call.number in disks.TESTS_BY_CALL or call.number in disks.ASYNCHRONOUS_SETUPS:
             disk.handle(call)
         else:
             call.pass_to_kernel()
@@ -163,10 +183,11 @@ class CallServer:
                 self._release(name)
             return
         match json.loads(packet):
-            case {"request": "filter", "clocks": has_clocks, "disks": has_disks, "points": has_points}:
-                tests = (clocks.TESTS_BY_CALL if has_clocks else {}) | (disks.TESTS_BY_CALL if has_disks else {})
-                tests |= files.TESTS_BY_CALL if has_points else {}
-                self._defers_signals = has_disks
+            case {"request": "filter", **selects}:
+                tests = {
+                    number: test for kind, calls in _TESTS_BY_KIND if selects[kind] for number, test in calls.items()
+                }
+                self._defers_signals = bool(selects["disks"])
                 self._respond(build_notifying_filter(tests).hex())
             case {"request": "disk", "replica": name, "settings": settings}:
                 disk = self._disks[name] = replace(self._disks[name], **settings)
@@ -181,7 +202,7 @@ class CallServer:
                 self._replicas[name].supervisor = pid
                 self._disks[name].refused_at = None
                 self._forget_processes(name)
-                self._starts_by_descriptor[descriptor] = FilterListener(descriptor), name, pid
+                self._starts_by_descriptor[descriptor] = self._listener_for(descriptor, name, pid), name, pid
                 self._poller.register(descriptor, select.POLLIN)
             case {"request": "set", "replica": name, "clock": clock, "offset_ns": offset_ns}:
                 self._replicas[name].set(ClockKind[clock.upper()], offset_ns)
@@ -203,14 +224,41 @@ class CallServer:
                 self._respond(self._watches[name].held)
             case {"request": "passed", "replica": name}:
                 self._respond(self._watches[name].take_passed())
+            case request:
+                self._respond(self._ask_undo_log(request))
+
+    def _ask_undo_log(self, request: Mapping[str, Any]) -> Any:
+        log = self._logs.setdefault(name := request["replica"], undo_log.UndoLog(self._replicas[name].programs))
+        match request:
+            case {"request": "track", "location": location}:
+                log.location = files.FileLocation(**location)
+            case {"request": "sync"}:
+                log.sync_all()
+            case {"request": "take", "since": since}:
+                return log.failure, log.take(since)
+            case {"request": "clear"}:
+                log.clear()
+        return None
+
+    def _listener_for(self, descriptor: int, name: str, pid: int) -> FilterListener:
+        listener = FilterListener(descriptor)
+        replica, _, script = name.partition("/")
+        if log := self._logs.get(replica):
+            listener.observe = lambda call, has_failed: log.observe(call, bool(script), has_failed)
+            if not script:
+                with suppress(OSError):  # the process has ended
+                    log.output = undo_log.identity_of(Path(f"/proc/{pid}/fd/1").stat())
+        return listener
 
     def _respond(self, response: Any) -> None:
-        self._requests.send(json.dumps(response).encode())
+        line = json.dumps(response).encode() + b"\n"
+        for start in range(0, len(line), _PACKET_BYTES):
+            self._requests.send(line[start : start + _PACKET_BYTES])
 
 
 def main() -> None:
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))  # each held futex wait needs a descriptor
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))  # for held futex waits and the undo logs
     with socket.socket(fileno=int(sys.argv[1])) as requests:
         CallServer(requests).run()
 

@@ -20,6 +20,7 @@ from rashomon.harness.campaign.axes import (
 from rashomon.harness.campaign.check_point import check_point
 from rashomon.harness.campaign.checker_fit import check_checker_fit
 from rashomon.harness.campaign.client_placement import with_clients_for_all_replicas
+from rashomon.harness.campaign.consistency import check_overrides
 from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
 from rashomon.harness.campaign.extension_rules import workload_rules
@@ -42,12 +43,14 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.history.values import show
 from rashomon.harness.sources import short_name, source_of
+from rashomon.harness.spec.accept import AcceptEntry, FilePattern
 from rashomon.harness.spec.require import RequireSpec
 from rashomon.harness.spec.run import (
     MAX_PROGRAM_REPLICAS,
     MAX_REPLICAS,
     ChecksSpec,
     ClientsSpec,
+    ConsistencyModel,
     ExploreSpec,
     Named,
     NemesisSpec,
@@ -57,6 +60,7 @@ from rashomon.harness.spec.run import (
     SimulationSpec,
     SystemSpec,
 )
+from rashomon.harness.systems.by_name import with_consistency
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
@@ -117,6 +121,7 @@ class CampaignEntry(BaseModel):
         "and the faults with their times and targets.",
     )
     expect: Annotated[Expectation, PlainValidator(parse_expectation)] = Expectation()
+    accept: list[AcceptEntry] = []
     until_violation: bool = False
     absent_without_faults: list[str] = []
     cluster: Literal["local", "docker", "simulated"] = "local"
@@ -126,6 +131,10 @@ class CampaignEntry(BaseModel):
     duration_seconds: float = Field(default=20.0, gt=0, le=86_400)
     skip_idle_time: bool = False
     maintenance: Annotated[bool | list[str], PlainValidator(_parse_maintenance)] = False
+    consistency: ConsistencyModel | None = None
+    levels: dict[str, str] = {}
+    synced_setup: bool = False
+    synced_files: list[FilePattern] | None = None
     recovery_seconds: float = Field(default=60.0, gt=0, le=3_600)
     minimum_operations: int = Field(default=50, ge=0)
     clients: ClientsSpec = ClientsSpec()
@@ -190,6 +199,7 @@ def make_cases(
     axes = enumerate(entry.systems), enumerate(workloads), enumerate(nemeses)
     for items in itertools.product(*axes):
         (system_number, (named, system)), (workload_number, stated_workload), (nemesis_number, nemesis) = items
+        system = with_consistency(system, entry.consistency)
         workload = stated_workload or default_workload(system, entry.machine)
         replicas = _count_replicas(entry, named, system, "systems", system_number)
         machine = WORKLOADS[workload.name].machine and (entry.machine or WORKLOADS[workload.name].machine)
@@ -200,6 +210,7 @@ def make_cases(
         given["cluster"] = _cluster_of(entry, named)
         stated = RunSpec.model_validate(dict(given, system=named, workload=workload, nemesis=nemesis))
         case = complete_case(stated, system)
+        check_overrides(case, system)
         case = workload_rules(workload.name).complete(case, "duration_seconds" in entry.model_fields_set)
         check_fit(case, system, system_number, nemesis_number)
         check_anomaly_names(case)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
+from typing import Protocol
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers import run as run_checkers_package
@@ -72,8 +73,12 @@ def checker_names(spec: RunSpec) -> tuple[str, ...]:
 
 
 def can_check_deletes(spec: RunSpec) -> bool:
-    """Return whether a checker of the run verifies deleted keys, and no other checker would skip or misread them."""
-    checkers = [CHECKERS.trusted(name) for name in checker_names(spec)]
+    """Return whether a checker of the run verifies deleted keys, and no other checker would skip or misread them.
+
+    Next to `staleness`, as for `consistency: causal`, `causal` may skip them, because deletes have their own keys.
+    """
+    names = checker_names(spec)
+    checkers = [CHECKERS.trusted(name) for name in names if name != "causal" or "staleness" not in names]
     others = [checker for checker in checkers if not declared_traits(checker, CheckerTraits).checks_deletes]
     return len(others) < len(checkers) and all(map(_is_about_the_run, others))
 
@@ -135,7 +140,19 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
     )
 
 
-def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options: CheckOptions) -> list[CheckResult]:
+class Excuses(Protocol):
+    """Keeps what `accept` lists out of a run's findings."""
+
+    def revise(self, history: Sequence[Event]) -> Sequence[Event]:
+        """Return the history for the checkers of values."""
+
+    def sift(self, results: Sequence[CheckResult]) -> list[CheckResult]:
+        """Return the results without the findings that are accepted as a whole."""
+
+
+def run_checkers(
+    checkers: Iterable[Checker], history: Sequence[Event], options: CheckOptions, excuses: Excuses | None = None
+) -> list[CheckResult]:
     """Run each checker on the history and return the results. All checking of runs goes through this function.
 
     If the `client` checker finds that a violation may be caused by a bug in the client, the violation is downgraded to
@@ -145,7 +162,7 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     if (blocked := interference_result(history, STAYED_INSIDE)) is not None:
         return [blocked]
     chosen = [checker for checker in checkers if not isinstance(checker, Conditions)]
-    results = under_both_readings(history, lambda reading: _check_reading(chosen, reading, options))
+    results = under_both_readings(history, lambda reading: _check_reading(chosen, reading, options, excuses))
     has_violation = any(result.verdict == "violation" for result in results)
     if has_violation and (interrupted := interference_result(history, CALLS_WORKED)) is not None:
         return [interrupted]
@@ -154,8 +171,12 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     return results
 
 
-def _check_reading(checkers: Sequence[Checker], history: Sequence[Event], options: CheckOptions) -> list[CheckResult]:
-    results = mark_effects_of_losses([run_checker(checker, history, options) for checker in checkers], history)
+def _check_reading(
+    checkers: Sequence[Checker], history: Sequence[Event], options: CheckOptions, excuses: Excuses | None
+) -> list[CheckResult]:
+    revised = excuses.revise(history) if excuses else history
+    results = [run_checker(own, history if _is_about_the_run(type(own)) else revised, options) for own in checkers]
+    results = mark_effects_of_losses(excuses.sift(results) if excuses else results, revised)
     results = [with_other_keys(result, lambda: pair_events(history).operations) for result in results]
     results = [with_resent_requests(result, history) for result in results]
     if options.is_maelstrom_program:

@@ -2,45 +2,72 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection
 
 from rashomon.harness.campaign.checks import checker_names
+from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.linearizable import Linearizable
+from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.system import EVENTUAL, System
+from rashomon.harness.systems.system import CAUSAL_MODELS, WEAK_MODELS, System
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.yaml_document import validation_error
+from rashomon.node.registry import unknown_name
 
 
 def workload_for_promise(system: System, name: str) -> str | None:
     """Return the workload that tests the same operations as `name` against the system's promise, or None if there is none."""
     workload = WORKLOADS[name]
-    if system.consistency != EVENTUAL or Linearizable.name not in workload.checkers or workload.eventual_checker:
+    if system.consistency not in WEAK_MODELS or Linearizable.name not in workload.checkers or workload.eventual_checker:
         return name
     return workload.eventual_workload or None
 
 
 def with_promised_checkers(case: RunSpec, system: System) -> RunSpec:
-    """Replace `linearizable` among the default checkers of an eventually consistent system, or reject the workload."""
+    """Replace `linearizable` among the default checkers of a system that allows stale reads, or reject the workload."""
     workload = WORKLOADS[case.workload.name]
     defaults = workload.checkers_for(case.workload.options)
-    if system.consistency != EVENTUAL or case.checks.checkers or Linearizable.name not in defaults:
+    if system.consistency not in WEAK_MODELS or case.checks.checkers or Linearizable.name not in defaults:
         return case
     if not workload.eventual_checker:
         other = (
             f"use the workload {workload.eventual_workload!r}" if workload.eventual_workload else "use another workload"
         )
+        if system.client_interface and system.client_interface.only_creates:
+            other = "give the client a `write` that also changes an existing key"
         sentence = (
-            f"{short_name(case.system.name)} has `consistency: eventual`, but the workload {case.workload.name!r} requires "
-            f"linearizability: {other}, or choose the checkers with `checks.checkers`"
+            f"{short_name(case.system.name)} has `consistency: {system.consistency}`, but the workload "
+            f"{case.workload.name!r} requires linearizability: {other}, or choose the checkers with `checks.checkers`"
         )
         raise validation_error(sentence, "workloads")
     checkers = [workload.eventual_checker if name == Linearizable.name else name for name in defaults]
+    has_sessions = "mode" not in case.clients.model_fields_set or case.clients.mode != "leader"
+    if system.consistency in CAUSAL_MODELS and has_sessions:  # a client that changes its replica may go back in time
+        checkers.insert(1, "causal")
     if case.scenario is not None and any(operation.outcome for operation in case.scenario.operations):
         checkers.append("scenario")
     return case.model_copy(update={"checks": case.checks.model_copy(update={"checkers": checkers})})
+
+
+def check_overrides(case: RunSpec, system: System) -> None:
+    """Reject the campaign keys `consistency`, `levels` and `synced_setup` where they would be wrong or have no effect."""
+    if case.consistency in WEAK_MODELS and system.stale_seconds(case.system.options) == math.inf:
+        sentence = (
+            f"`consistency: {case.consistency}` needs replicas that converge, and clients that each use their own: "
+            "remove it"
+        )
+        raise validation_error(sentence, "consistency")
+    if case.synced_setup and case.cluster_kind.is_simulated:
+        raise validation_error("`synced_setup` is not available in virtual time: remove it", "synced_setup")
+    settings = [*SQL_LEVELS, str(case.system.options["isolation"])] if "isolation" in case.system.options else []
+    for setting, level in case.levels.items():
+        if setting not in settings:
+            raise validation_error(unknown_name("value of the option `isolation`", setting, settings), "levels")
+        if level not in MODEL_OF:
+            raise validation_error(unknown_name("isolation level", level, MODEL_OF), "levels", setting)
 
 
 def suggest_eventual_consistency(case: RunSpec, anomalies: Collection[str]) -> str | None:

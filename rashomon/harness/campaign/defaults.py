@@ -25,7 +25,8 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
 from rashomon.harness.spec.simulation import SERVER_EMULATION
 from rashomon.harness.systems.by_name import system_of
-from rashomon.harness.systems.system import EVENTUAL, System
+from rashomon.harness.systems.routers import has_routers
+from rashomon.harness.systems.system import CAUSAL_MODELS, WEAK_MODELS, System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.workload import Workload, WorkloadTraits
 from rashomon.node.machine import Operation
@@ -62,7 +63,7 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
             "distinctive_values": not case.cluster_kind.controls_messages,
             "faults_follow_data": system.sends_data_in_responses,
             "combines_link_faults": True,
-            "doubts_empty_deletes": system.client_interface is not None and system.consistency == EVENTUAL,
+            "doubts_empty_deletes": system.client_interface is not None and system.consistency in WEAK_MODELS,
             "probe_resends": case.clients.resend or not (system.redirects_to_leader and case.clients.mode == "pinned"),
         }
     )
@@ -72,7 +73,8 @@ def _may_route_clients(case: RunSpec, system: System) -> bool:
     """Return whether clients may leave their replica. Weaker models than linearizability may depend on sessions."""
     has_free_clients = "mode" not in case.clients.model_fields_set and not case.require and case.scenario is None
     is_real = system.client_interface is not None and not case.cluster_kind.is_simulated
-    return has_free_clients and is_real and "linearizable" in WORKLOADS[case.workload.name].checkers
+    has_sessions = system.consistency in CAUSAL_MODELS or "linearizable" not in WORKLOADS[case.workload.name].checkers
+    return has_free_clients and is_real and not has_sessions
 
 
 def _complete_stream(stream: FaultStream) -> FaultStream:
@@ -228,7 +230,7 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
         **(client.workload_defaults(system.options.model_dump()) if client else {}),
     }
     defaults |= {name: value for name, value in of_system.items() if name in model.model_fields}
-    if system.consistency == EVENTUAL:
+    if system.consistency in WEAK_MODELS:
         defaults |= workload_class.eventual_options
     if "odd_values" in model.model_fields and not system.takes_odd_values:
         defaults["odd_values"] = 0.0
@@ -284,14 +286,15 @@ def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:
         clients = clients.model_copy(update={key: value for key, value in fitted.items() if key not in stated})
     if not system.redirects_to_leader and "mode" not in clients.model_fields_set:
         has_leader = system.leader_role is not None and WORKLOADS[case.workload.name].has_transactions()
-        return clients.model_copy(update={"mode": "leader" if has_leader else "pinned"})
+        return clients.model_copy(update={"mode": "leader" if has_leader and not has_routers(system) else "pinned"})
     return clients
 
 
 def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
     """Return the checker settings, with the options `level` and `leader_role` defaulting to those of the system."""
     options = dict(case.checks.options)
-    level = system.isolation_level(case.system.options)
+    own_level = case.levels.get(str(case.system.options.get("isolation")))
+    level = own_level or system.isolation_level(case.system.options)
     workload_class: type[Workload] = WORKLOADS[case.workload.name]
     stated = workload_class.Options.model_validate(case.workload.options)
     for name, defaults in workload_class.checker_options(stated, level).items():
@@ -306,8 +309,11 @@ def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
         fields = getattr(CHECKERS[name].Options, "model_fields", {})
         if name in of_client:
             options[name] = {**of_client[name], **options.get(name, {})}
+            if sql := options[name].get("sql"):
+                options[name]["sql"] = {**sql, "levels": {**sql.get("levels", {}), **case.levels}}
         elif level and "level" in fields and "level" not in options.get(name, {}):
-            reason = {"reason": system.isolation_level_reason(case.system.options)} if "reason" in fields else {}
+            has_reason = "reason" in fields and not own_level
+            reason = {"reason": system.isolation_level_reason(case.system.options)} if has_reason else {}
             options[name] = {"level": level, **reason, **options.get(name, {})}
         if system.leader_role and "leader_role" in fields:
             options[name] = {"leader_role": system.leader_role, **options.get(name, {})}

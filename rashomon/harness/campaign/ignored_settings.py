@@ -155,7 +155,7 @@ def _ignored_by_fault(name: str, stated: Mapping[str, Any], run: RunContext, pla
 
 
 def _ignored_in_stream(choice: FaultChoice, stream: FaultStream, run: RunContext, place: KeyPath) -> dict[str, str]:
-    stated = {option: choice.options[option] for option in choice.stated if option in choice.options}
+    stated = choice.named.stated_values
     reasons = _ignored_by_fault(choice.fault, stated, run, place)  # also rejects an unknown target at a step
     trigger = stream.trigger
     if trigger is not None and trigger.step and fault_traits(choice.fault).loses_step:

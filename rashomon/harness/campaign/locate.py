@@ -15,7 +15,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import unknown_name
 
 BUILTIN_CAMPAIGNS = PACKAGE_DIRECTORY / "campaigns"
-DESCRIPTION_KEYS = ("run", "start", "http", "command", "client", "compose", "addresses")
+DESCRIPTION_KEYS = ("run", "start", "http", "command", "client", "sql", "compose", "addresses")
 """A system description has at least one of these keys."""
 
 

@@ -11,10 +11,8 @@ from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.software import Software, debian_program, require_software
+from rashomon.harness.systems.software import Software, require_software
 from rashomon.harness.systems.system import System
-
-_STRACE = debian_program("strace", "strace")
 
 
 def check_requirements(cases: Sequence[RunSpec]) -> None:
@@ -47,9 +45,7 @@ def check_upgrades(case: RunSpec) -> None:
 def _systems_of(cases: Sequence[RunSpec]) -> list[tuple[RunSpec, System]]:
     """Return a case and its system for each distinct configuration that runs on real replicas."""
     distinct = {
-        (case.system.model_dump_json(), case.cluster, case.needs_sync_tracing): case
-        for case in cases
-        if not case.cluster_kind.has_virtual_time
+        (case.system.model_dump_json(), case.cluster): case for case in cases if not case.cluster_kind.has_virtual_time
     }
     return [
         (case, make_system(case.system.name, case.system.options, case.machine or "kv")) for case in distinct.values()
@@ -59,5 +55,3 @@ def _systems_of(cases: Sequence[RunSpec]) -> list[tuple[RunSpec, System]]:
 def _needs(systems: Sequence[tuple[RunSpec, System]]) -> Iterator[tuple[str, Software]]:
     for case, system in systems:
         yield from ((short_name(case.system.name), software) for software in system.required_software())
-        if case.needs_sync_tracing and system.enable_sync_tracing():
-            yield "`power: true`" if case.loses_power else "`sync-fails`", _STRACE

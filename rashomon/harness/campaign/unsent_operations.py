@@ -45,7 +45,7 @@ def describe_unsent_operations(spec: RunSpec, system: System, sent: Collection[s
     if client is None or spec.scenario or not sent:
         return []
     unsent = client.described_operations.difference(sent)
-    if Path(spec.system.name).parent == BUILTIN_SYSTEMS_DIRECTORY.resolve():  # its other methods serve other workloads
+    if Path(spec.system.name).parent == BUILTIN_SYSTEMS_DIRECTORY:  # its other methods serve other workloads
         unsent &= _operations_of([spec.workload.name])
     if not unsent:
         return []

@@ -19,6 +19,7 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.faults.fault import Fault, RunContext
 from rashomon.faults.targets import TARGETS
 from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
+from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
 from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.point_triggers import point_problem
@@ -30,7 +31,9 @@ from rashomon.harness.clusters.capabilities import run_context, uses_network_nam
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, trigger_problem, with_implied_options
 from rashomon.harness.history.functions import OPTIONAL
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.scenes import SCENE_SECONDS, SCENES
 from rashomon.harness.history.values import show
+from rashomon.harness.scenes.levels import required_levels
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
 from rashomon.harness.systems.by_name import make_system
@@ -136,6 +139,9 @@ def _check_opening(case: RunSpec, system: System) -> None:
             "`ballast_mib` needs real replicas that Rashomon starts: remove it for a simulated or running cluster"
         )
         raise validation_error(sentence, "workloads")
+    if case.workload.options.get(SCENE_SECONDS) and not (required_levels(case) and SCENES in checker_names(case)):
+        sentence = "`scene_seconds` needs the checker `scenes`, and an `sql` section with a level of snapshot isolation or more"
+        raise validation_error(f"{sentence}: remove it", "workloads")
     triggers = [stream.trigger for stream in case.nemesis.streams]
     conflicts = {
         "`require`": case.require,

@@ -46,6 +46,7 @@ CHECKERS = Registry(
         "records": "rashomon.harness.checkers.models.records:RecordsChecker",
         "requirements": "rashomon.harness.checkers.run.requirements.checker:Requirements",
         "scenario": "rashomon.harness.checkers.run.scenario:ScenarioChecker",
+        "scenes": "rashomon.harness.checkers.isolation.scenes:Scenes",
         "sequential": "rashomon.harness.checkers.sequential:Sequential",
         "set": "rashomon.harness.checkers.models.set.single_pass:SetChecker",
         "staleness": "rashomon.harness.checkers.staleness:Staleness",

@@ -16,7 +16,36 @@ class FindingCause:
     replicas: list[str] = field(default_factory=list)
     """The replicas concerned. For a missed write, these are the one that took the write, and then the one that lacked it."""
     evidence: str = ""
-    """What shows the cause: `path`, `timeline`, `failed start` or `step`."""
+    """What shows the cause: `path`, `timeline`, `failed start`, `step` or `scene`."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Behavior:
+    """The facts that an entry of `accept` is compared with."""
+
+    kind: str
+    """The key of such an entry, such as `lost_before`."""
+    name: str = ""
+    """The event that has lost a write, the root error of a failed start, or an SQL level."""
+    seconds: float = 0.0
+    """The time between that event and the write's acknowledgment, or the staleness of a read."""
+    parts: list[str] = field(default_factory=list)
+    """The damaged files that the error names, or the kinds of statement that an isolation anomaly needs."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class AcceptedDamage:
+    """What one entry of `accept` has matched in a run, for one guarantee under the same kinds of fault."""
+
+    entry: str
+    """The entry without its reason, as a line of YAML."""
+    reason: str
+    guarantee: str
+    faults: list[str] = field(default_factory=list)
+    behavior: Behavior = field(default_factory=lambda: Behavior(kind=""))
+    """The match with the longest time."""
+    count: int = 0
+    """The number of writes, deletes, reads or findings."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -33,10 +62,6 @@ class Diagnosis:
     """The `index` of the change that was missed, or None if the finding names none."""
     read: int | None = None
     """The `index` of the operation that missed it."""
-    acknowledged_ns: int | None = None
-    """When `write` returned. None if its outcome is unknown."""
-    takeover_ns: int | None = None
-    """When the roles first showed that another replica had taken over between `write` and `read`. None if none had."""
     faults: list[str] = field(default_factory=list)
     """The kinds of fault that the proof can depend on, such as `network`. A listed fault need not be the cause."""
     fault_numbers: list[int] = field(default_factory=list)
@@ -45,3 +70,5 @@ class Diagnosis:
     """Whether one of those faults stopped all replicas."""
     cause: FindingCause | None = None
     """None unless the run has evidence of a cause."""
+    behaviors: list[Behavior] = field(default_factory=list, compare=False)
+    """What `accept` would have to cover to accept the finding. Empty if no entry can, and in earlier versions."""

@@ -34,6 +34,13 @@ LOSSES: Final = frozenset({"lost write", "lost element", "lost entry", "lost mai
 """The anomalies that only the recovery time distinguishes from stale reads."""
 MISSING_WRITE: Final = "missing write"
 MISSING_DELETE: Final = "missing delete"
+UPDATES_OF_STALE_VALUES: Final = (
+    "cas on a stale value",
+    "append to a stale value",
+    "two CAS from one value",
+    "two appends behind one value",
+)
+"""An update that is based on an old value discards the newer write."""
 
 _ANOMALIES_BY_GUARANTEE = {
     WRITES_KEPT: (
@@ -41,11 +48,7 @@ _ANOMALIES_BY_GUARANTEE = {
         MISSING_WRITE,
         "unreadable key",
         "resurrected element",  # a lost `remove`
-        # An update that is based on an old value discards the newer write.
-        "cas on a stale value",
-        "append to a stale value",
-        "two CAS from one value",
-        "two appends behind one value",
+        *UPDATES_OF_STALE_VALUES,
         "log position taken twice",
     ),
     DELETES_KEPT: (RESURRECTED_KEY, MISSING_DELETE),

@@ -13,6 +13,7 @@ from rashomon.harness.checkers.text.finding_text import render_bars
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.scenes import SceneProof
 from rashomon.harness.history.values import show
 from rashomon.harness.text import LAST_OUTPUT
 
@@ -32,6 +33,7 @@ _STORED_IF_SET = (
     "ignores_expected_value",
     "explanation",
     "crash",
+    "scene",
     "diagnosis",
 )
 _RANK: dict[Verdict, int] = {"valid": 0, "unknown": 1, "violation": 2}
@@ -225,6 +227,8 @@ class Finding:
     """The messages that explain the finding. It is stored only if it is set."""
     crash: CrashEvidence | None = field(default=None, repr=False, compare=False, kw_only=True)
     """What the kills before the finding left on disk. It is stored only if it is set."""
+    scene: SceneProof | None = field(default=None, repr=False, compare=False, kw_only=True)
+    """The generated scene that shows the violation. It is stored only if it is set."""
     diagnosis: Diagnosis | None = field(default=None, repr=False, compare=False, kw_only=True)
     """The guarantee that the finding violates, its faults and its cause. Only the findings of a run have it."""
     maelstrom_gap: MaelstromGap | None = field(default=None, repr=False, compare=False, kw_only=True)

@@ -27,7 +27,7 @@ _OLDEST_KERNEL_TO_DEFER_SIGNALS = (5, 19)
 NEW_LISTENER = 8  # flags of seccomp(2)
 _WAIT_KILLABLE_RECV = 32
 _RESPONSE_SECONDS = 30.0
-_MAX_RESPONSE_BYTES = 1 << 18
+_MAX_PACKET_BYTES = 1 << 18
 
 SpawnServer = Callable[[Sequence[str], Mapping[str, str], int], subprocess.Popen[bytes]]
 """A function that starts a command with additional environment variables and an inherited descriptor."""
@@ -45,9 +45,10 @@ class CallServers(Protocol):
 
 
 class CallConnection:
-    """The connection to a call server. `clocks`, `disks` and `points` choose the calls that it intercepts. Thread-safe.
+    """The connection to a call server. The flags choose the calls that it intercepts. Thread-safe.
 
-    With `disks`, a signal cannot fail a call on a file that the server has received, as with a real disk.
+    With `disks`, a signal cannot fail a call on a file that the server has received, as with a real disk. `points` and `undo`
+    need `disks`.
     """
 
     def __init__(
@@ -57,6 +58,7 @@ class CallConnection:
         clocks: bool = False,
         disks: bool = False,
         points: bool = False,
+        undo: bool = False,
     ) -> None:
         self.filter_flags = NEW_LISTENER
         if disks and _kernel_version(platform.release()) >= _OLDEST_KERNEL_TO_DEFER_SIGNALS:
@@ -67,7 +69,7 @@ class CallConnection:
             with theirs:
                 command = [sys.executable, "-S", "-m", _SERVER, str(theirs.fileno())]
                 self._server = spawn(command, {"PYTHONPATH": python_path()}, theirs.fileno())
-            self.filter = bytes.fromhex(self.request("filter", clocks=clocks, disks=disks, points=points))
+            self.filter = bytes.fromhex(self.request("filter", clocks=clocks, disks=disks, points=points, undo=undo))
         except BaseException:
             self.close()
             raise
@@ -121,8 +123,11 @@ class CallConnection:
                 self._socket.send(json.dumps({"request": request, **arguments}).encode())
                 poller = select.poll()
                 poller.register(self._socket, select.POLLIN)
-                if poller.poll(_RESPONSE_SECONDS * 1000) and (response := self._socket.recv(_MAX_RESPONSE_BYTES)):
-                    return json.loads(response)
+                response = bytearray()
+                while poller.poll(_RESPONSE_SECONDS * 1000) and (packet := self._socket.recv(_MAX_PACKET_BYTES)):
+                    response += packet
+                    if packet.endswith(b"\n"):
+                        return json.loads(response)
             self._server.kill()  # a late response would be mistaken for that of the next request
             raise ClusterError("the call server does not respond: see calls.log")
 
@@ -130,9 +135,14 @@ class CallConnection:
         self._socket.close()
 
 
-def why_no_call_server() -> str | None:
-    """Return why a call server cannot work on this CPU or kernel and what is needed, or None."""
-    return why_no_call_server_on(platform.system(), platform.machine(), platform.release())
+def why_no_call_server(only_files: bool = False) -> str | None:
+    """Return why a call server cannot work on this CPU or kernel and what is needed, or None.
+
+    On arm64, it can handle `only_files` of local processes, because clocks and containers need machine code.
+    """
+    machine = platform.machine()
+    is_ported = only_files and machine == "aarch64" and platform.system() == "Linux"
+    return why_no_call_server_on(platform.system(), "x86_64" if is_ported else machine, platform.release())
 
 
 def why_no_call_server_on(system: str, machine: str, release: str) -> str | None:

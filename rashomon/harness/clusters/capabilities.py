@@ -22,6 +22,7 @@ from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
 from rashomon.harness.errors import MissingAbility
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.interception import Interception, interception_for
+from rashomon.harness.systems.promotion_commands import can_promote
 from rashomon.harness.systems.system import System
 
 _assumes_namespaces = ContextVar("assumes_namespaces", default=False)
@@ -104,7 +105,8 @@ def why_not_on_this_processor(system: System, faults: Mapping[str, Mapping[str, 
     if system.needs_docker:
         return why_no_container_interception() if any(needs) else None
     is_intercepted = any(need & (Interception.CLOCKS | Interception.DISK_CALLS) for need in needs)
-    return why_no_call_server() if is_intercepted and system.has_program_clocks else None
+    only_files = not any(Interception.CLOCKS in need for need in needs)
+    return why_no_call_server(only_files) if is_intercepted and system.has_program_clocks else None
 
 
 def run_context(
@@ -126,6 +128,7 @@ def run_context(
         system.roles,
         can_be_simulated=can_be_simulated and not system.has_program_clocks,  # these would have the same limits there
         runs_scripts=system.runs_scripts,
+        has_promote_command=can_promote(system),
         is_described=isinstance(system, ExternalSystem),
         may_observe_roles=system.client_interface is not None,
         can_trace_writes=system.client_interface is not None,

@@ -18,12 +18,12 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.executables.inside import WEB_PROXY
 from rashomon.harness.clusters.guard import Guard, start_guard
 from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.clusters.process_ids import is_group_alive, is_stopped
 from rashomon.harness.clusters.records import ClusterRecord
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import HOST, ProgramEnded
 from rashomon.harness.systems.system import System

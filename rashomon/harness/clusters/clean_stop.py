@@ -1,6 +1,6 @@
 """Asks a replica that runs under `executables/inside.py` to shut down.
 
-    supervisor --- PID 1 --- [strace] --- [shells] --- [launchers] --- server --- the server's own workers
+    supervisor --- PID 1 --- [shells] --- [launchers] --- server --- the server's own workers
 
 The server is the topmost process that listens, and it gets the signal first. A launcher might exit at once, as `go run` does,
 or kill the server, as `runuser` does. It gets the signal only if it outlives its server. Workers are left to the server, which

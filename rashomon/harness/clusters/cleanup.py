@@ -12,10 +12,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, record_files, records, waiting_lock
 from rashomon.harness.clusters.rescued_logs import lacks_logs
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.secrets.redact import learn_from_journal
 
 LOCK_WAIT_SECONDS = 60.0

@@ -54,7 +54,7 @@ from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.faults.real_disks import RealDisks
 from rashomon.faults.restarts import Shutdown, signal_number
 from rashomon.faults.services import ServiceMap
-from rashomon.faults.targets import reported_members
+from rashomon.faults.targets import AUXILIARY, reported_members
 from rashomon.harness.clusters import failed_starts, health
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.membership import ClusterMembership
@@ -66,6 +66,7 @@ from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.files import MIN_FREE_BYTES
 from rashomon.harness.systems.client import Client, Connections
 from rashomon.harness.systems.death import Death
+from rashomon.harness.systems.routers import has_routers, is_backend
 from rashomon.harness.systems.system import Place, System
 
 _log = logging.getLogger(__name__)
@@ -113,6 +114,7 @@ class RealCluster:
         self.hint_for_stall = self._replicas.hint_for_stall
         self.have_all_exited = self._replicas.have_all_exited
         self.scripts = ClusterScripts(self._replicas)
+        self.promotions = self.scripts.promotions
         self.supervisor = supervise(self._replicas) if supervise else None
         """Starts and restarts the containers of a Compose project. None for any other cluster."""
         self.is_kept = False
@@ -268,7 +270,7 @@ class RealCluster:
         failed_starts.forget()
 
     def _begin_run(self, run: str, seed: int) -> None:
-        self._replicas.forget_changed_options()
+        self._replicas.forget_changes()
         if self.supervisor is None:
             self._reset_replicas()
         elif self._replicas.has_run:
@@ -288,7 +290,7 @@ class RealCluster:
         if self.supervisor:
             self.supervisor.begin_run()
         if self.host.real_disks is not None:
-            self.host.real_disks.workload_began_at = time.time()
+            self.host.real_disks.begin_workload()
 
     def _reset_replicas(self) -> None:
         self._repair()
@@ -322,6 +324,14 @@ class RealCluster:
     def serving_replicas(self) -> tuple[str, ...]:
         """The replicas to which clients can send operations."""
         return tuple(filter(self.system.serves_clients, self.replicas))
+
+    @property
+    def routers(self) -> tuple[str, ...]:
+        return self.serving_replicas if has_routers(self.system) else ()
+
+    @property
+    def backends(self) -> list[str]:
+        return [replica for replica in self.replicas if is_backend(self.system, replica)]
 
     @property
     def ready_seconds(self) -> float:
@@ -367,8 +377,14 @@ class RealCluster:
 
     def connect(self, timeout_seconds: float) -> Connections:
         """Return one thread's connections to all replicas, over the client links. `timeout_seconds` applies to each
-        operation.
+        operation. After a promotion, they reach only the replicas that follow the new primary.
         """
+        connections = self.connect_directly(timeout_seconds)
+        if self.promotions:
+            connections.is_closed = self.promotions.is_closed
+        return connections
+
+    def connect_directly(self, timeout_seconds: float) -> Connections:
         addresses = {replica: self.address(replica) for replica in self.replicas}
         return Connections(self.client, addresses, timeout_seconds)
 
@@ -384,7 +400,12 @@ class RealCluster:
         return self._replicas.state(replica)
 
     def status(self, replica: str) -> dict[str, Any] | None:
-        return self._replicas.status(replica)
+        status = self._replicas.status(replica)
+        return {AUXILIARY: True} if status is not None and replica in self._replicas.outsiders else status
+
+    @property
+    def fenced(self) -> frozenset[str]:
+        return self._replicas.fenced
 
     def last_status(self, replica: str) -> dict[str, Any] | None:
         return self._replicas.last_status(replica)

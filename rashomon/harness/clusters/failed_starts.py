@@ -161,6 +161,13 @@ def explain(start: FailedStart, error: ClusterError, option: str = "") -> str:
 
 def append_files(log: Path, directory: Path) -> None:
     """Append to `log` the end of each log file that the replica's programs have written in `directory`."""
+    for path, text in program_logs(directory):
+        with suppress(OSError), log.open("a", encoding="utf-8", errors="surrogateescape") as appended:
+            appended.write(f"==> {path.relative_to(directory)} <==\n{redact(text)}\n")
+
+
+def program_logs(directory: Path) -> Iterator[tuple[Path, str]]:
+    """Yield the log files in a replica's directory, each with the end of its text."""
     for path in sorted(directory.rglob("*")):
         if path.suffix not in (".log", ".err", ".out") or path.is_symlink() or not path.is_file():
             continue
@@ -168,9 +175,7 @@ def append_files(log: Path, directory: Path) -> None:
             file.seek(max(0, path.stat().st_size - _MAX_PROGRAM_LOG_BYTES))
             end = file.read() if file.tell() == 0 else file.read().partition(b"\n")[2]
             if end.strip() and b"\0" not in end:  # skip binary files, such as write-ahead logs
-                with log.open("a", encoding="utf-8", errors="surrogateescape") as appended:
-                    text = redact(end.decode("utf-8", "surrogateescape"))
-                    appended.write(f"==> {path.relative_to(directory)} <==\n{text}\n")
+                yield path, end.decode("utf-8", "surrogateescape")
 
 
 def read_logs(directory: Path, more: Sequence[str] = ()) -> dict[str, str]:

@@ -7,8 +7,9 @@ from typing import Any
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.timing import POLL_SECONDS
 from rashomon.harness.clusters.replicas import ReplicaSet
-from rashomon.harness.clusters.waiting import POLL_SECONDS, WaitNotices
+from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.history.operation_errors import OperationError
 
 _MIN_CLIENT_ERROR_SECONDS = 5.0

@@ -12,6 +12,7 @@ from rashomon.faults.cluster import MemberChange
 from rashomon.faults.targets import AUXILIARY
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.systems.member_changes import CHANGE_REQUEST_TIMEOUT_SECONDS, request_until_confirmed
+from rashomon.harness.systems.routers import is_backend
 from rashomon.node.protocol import SERVER, SPARE
 
 
@@ -33,14 +34,16 @@ class ClusterMembership:
 
     def part(self, replica: str) -> str:
         system = self._replicas.system
-        return system.parts.get(replica) or (SERVER if system.serves_clients(replica) else AUXILIARY)
+        is_server = system.serves_clients(replica) or is_backend(system, replica)
+        return system.parts.get(replica) or (SERVER if is_server else AUXILIARY)
 
     @property
     def known_members(self) -> tuple[str, ...]:
         """The members as of the last call to `members` or the last completed join, without querying the replicas.
-        Initially, all replicas except the spares.
+        Initially, all replicas except the spares. After a promotion, only those that follow the new primary.
         """
-        return self._known_members or tuple(replica for replica in self._replicas.names if self.part(replica) != SPARE)
+        members = self._known_members or (replica for replica in self._replicas.names if self.part(replica) != SPARE)
+        return tuple(replica for replica in members if replica not in self._replicas.outsiders)
 
     def members(self) -> tuple[str, ...]:
         if self._replicas.system.changes_members:

@@ -27,6 +27,7 @@ from typing import IO, Any
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.process_ids import ProcessId, find_marked, identify, is_alive, kill
 from rashomon.harness.clusters.rescued_logs import LOGS, logs_of_run
 from rashomon.harness.files import write_atomically
@@ -240,13 +241,10 @@ def try_lock(name: str) -> IO[str] | None:
 @contextlib.contextmanager
 def waiting_lock(name: str, activity: str, timeout_seconds: float) -> Iterator[None]:
     """Hold the named lock within the block, and wait for it if necessary. `activity` describes the block in an error."""
-    deadline = time.monotonic() + timeout_seconds
-    while (lock := try_lock(name)) is None:
-        if time.monotonic() > deadline:
-            raise ClusterError(
-                f"another rashomon command has been {activity} for {timeout_seconds:.0f} s: wait for it, or stop it"
-            )
-        time.sleep(0.05)
+    if (lock := wait_until(lambda: try_lock(name), timeout_seconds)) is None:
+        raise ClusterError(
+            f"another rashomon command has been {activity} for {timeout_seconds:.0f} s: wait for it, or stop it"
+        )
     with lock:
         yield
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-_WRAPPERS = {"strace", "sh", "ash", "bash", "dash", "ksh", "zsh"}
+_WRAPPERS = {"sh", "ash", "bash", "dash", "ksh", "zsh"}
 
 
 def command_lines(supervisor: int) -> list[str]:
@@ -17,7 +17,7 @@ def command_lines(supervisor: int) -> list[str]:
 
 
 def programs_of(supervisor: int) -> list[int]:
-    """Return the topmost processes of a replica, other than shells and strace."""
+    """Return the topmost processes of a replica, other than shells."""
     children = children_by_parent()
     return [pid for init in children[supervisor] for pid in _programs_below(init, children)]
 
@@ -40,7 +40,7 @@ def program_name(pid: int) -> str:
 
 
 def is_program(pid: int) -> bool:
-    """Return whether a process is running, and is neither a shell nor strace."""
+    """Return whether a process is running, and is not a shell."""
     name = program_name(pid)
     return bool(name) and name not in _WRAPPERS  # a zombie has no command line
 
@@ -104,14 +104,22 @@ def output_files(pid: int) -> set[Path]:
 def arguments_of(pid: int) -> list[str]:
     """Return the command line of a process, without the padding that follows a title. Empty if the process has exited."""
     arguments = _read_strings(pid, "cmdline")
-    while arguments and not arguments[-1]:
-        arguments.pop()
-    return arguments
+    if not any(arguments[1:]):
+        return list(filter(None, arguments))
+    return arguments if arguments[-1] else arguments[:-1]  # an argument may be empty
 
 
 def directory_of(pid: int) -> str:
     """Return the working directory of a process, as the process sees it. Empty if the process has exited."""
     return _link_target(Path(f"/proc/{pid}/cwd"))
+
+
+def other_user_of(pid: int) -> int | None:
+    """Return the ID of a process's user. None if that is this process's user, or if the process has exited."""
+    with suppress(OSError):
+        if (user := Path(f"/proc/{pid}").stat().st_uid) != os.geteuid():
+            return user
+    return None
 
 
 def executable_of(pid: int) -> str:

@@ -5,19 +5,22 @@ from __future__ import annotations
 import math
 import threading
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClockReading, ClusterError, DiskState, ReplicaState, WipeResult
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.restarts import Shutdown
 from rashomon.faults.targets import AUXILIARY
+from rashomon.faults.timing import POLL_SECONDS, wait_until
 from rashomon.harness.clusters.hosts.host import Host
-from rashomon.harness.clusters.waiting import POLL_SECONDS, WaitNotices, wait_until
+from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.systems.death import Death, describe_death, last_lines
-from rashomon.harness.systems.system import Place, System
+from rashomon.harness.systems.promotion_commands import command_of
+from rashomon.harness.systems.routers import is_backend
+from rashomon.harness.systems.system import Place, Programs, System
 
 _READY_SECONDS = 20.0
 _READY_SECONDS_PER_REPLICA = 1.0  # extra time per replica, because all replicas start at once
@@ -33,6 +36,14 @@ _UNTESTED_OPTIONS = (
     "no replica has responded with the options of the upgrade, so check that the new version is installed and supports "
     "this upgrade"
 )
+
+
+class ScriptStep(NamedTuple):
+    """How to run a script."""
+
+    programs: Programs
+    serve: Callable[[], None] = lambda: None
+    """Has to be called often while the script runs."""
 
 
 class RestartPolicy(Protocol):
@@ -65,6 +76,12 @@ class ReplicaSet:
         """Whether a run has begun. Until then, a restart counts as the replica's first start."""
         self.output_by_step: dict[str, str] = {}
         """The last lines that each step of start lines has printed, redacted."""
+        self.promoted = ""
+        """The replica that the last promotion has made the primary. See `promotions.py`."""
+        self.outsiders: frozenset[str] = frozenset()
+        """The replicas that may not follow that primary."""
+        self.fenced: frozenset[str] = frozenset()
+        """The old primaries that stay down."""
         self._down_on_purpose: set[str] = set()
         self._dead: set[str] = set()
         """The replicas that are down because they exited unexpectedly."""
@@ -147,6 +164,8 @@ class ReplicaSet:
                 self._working_options.append(options)
         elif client and not client.notices_pause and self.state(replica) == "paused":
             status = None
+        elif is_backend(self.system, replica):  # without a `leader_role`, it is not asked
+            status = self.system.status(self.places[replica]) if self.state(replica) == "up" else None
         elif self.system.serves_clients(replica):
             status = self.system.status(self.places[replica])
             if status is not None and options not in self._working_options:
@@ -194,8 +213,11 @@ class ReplicaSet:
     def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
         self._changed_options[replica] = {**self._changed_options.get(replica, {}), **changes}
 
-    def forget_changed_options(self) -> None:
+    def forget_changes(self) -> None:
+        """Forget the upgrades and the promotions of an earlier run."""
         self._changed_options.clear()
+        self.promoted = ""
+        self.outsiders = self.fenced = frozenset()
 
     def runs_with(self, replica: str, options: Mapping[str, Any]) -> bool:
         wanted = self.system.with_options(options).environment(self.places[replica])
@@ -260,6 +282,12 @@ class ReplicaSet:
         """Return what has become of a step that must follow the start of a replica, unless it has succeeded."""
         return ""
 
+    def as_step(
+        self, programs: Programs, command: str, replica: str, primary: str
+    ) -> AbstractContextManager[ScriptStep]:
+        """Return how to run an operator's command for a replica. `programs` would run it like any other script."""
+        return nullcontext(ScriptStep(replace(programs, environment={**programs.environment, "PRIMARY": primary})))
+
     def known_failure(self) -> str:
         """Return why the replicas cannot be expected to recover from their restarts, or an empty string."""
         return ""
@@ -291,6 +319,8 @@ class ReplicaSet:
         options = self._options_at_start[replica] = self._changed_options.get(replica, {})
         self._restart_doubts[replica] = self._doubt_about_restart(replica)
         self._restarted_at[replica] = timing.monotonic()
+        if self.promoted not in ("", replica) and command_of(self.system, "rejoin", replica):
+            self.outsiders |= {replica}  # it may start in its original role
         self.host.start(place, self.system.with_options(options) if options else self.system)
         self._down_on_purpose.discard(replica)
         self._dead.discard(replica)
@@ -304,7 +334,8 @@ class ReplicaSet:
         return name not in self.finished and (name in self._down_on_purpose or name in self._may_exit)
 
     def is_left_out(self, replica: str) -> bool:
-        return self.host.real_disks is not None and self.host.real_disks.is_left_out(replica)
+        disks = self.host.real_disks
+        return replica in self.fenced or (disks is not None and disks.is_left_out(replica))
 
     def set_disk(self, replica: str, disk: DiskState) -> None:
         if self.host.real_disks is None:

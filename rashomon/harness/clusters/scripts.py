@@ -12,10 +12,12 @@ from functools import partial
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.scripts import ScriptResult
-from rashomon.harness.clusters.replicas import ReplicaSet
+from rashomon.harness.clusters.promotions import Promotions
+from rashomon.harness.clusters.replicas import ReplicaSet, ScriptStep
 from rashomon.harness.clusters.waiting import WaitNotices, run_steps
 from rashomon.harness.in_runner import install_advice, is_in_runner
 from rashomon.harness.systems.place import Place, Programs
+from rashomon.harness.systems.promotion_commands import OperatorCommand, can_promote, command_of
 
 _POLL_SECONDS = 0.02
 _RETRY_SECONDS = 0.5
@@ -29,13 +31,14 @@ class ClusterScripts:
         self.interrupt = threading.Event()
         """Setting this event kills all scripts, except those that heal a fault."""
         self.failures: dict[int, str] = {}
+        self.promotions = Promotions(replicas, self.operate) if can_promote(replicas.system) else None
         self._replicas = replicas
         self._names_in_use: set[str] = set()
         self._lock = threading.Lock()
 
     def has(self, name: str) -> bool:
         return name in self._replicas.system.cluster_scripts or (
-            name == "recover" and self._replicas.has_operator_steps
+            name == "recover" and (self._replicas.has_operator_steps or self.promotions is not None)
         )
 
     def quote_steps(self) -> str:
@@ -53,7 +56,7 @@ class ClusterScripts:
             return
         place.shared.mkdir()
         programs = replace(self._programs(place, self._replicas.system.cluster_scripts["setup"]), folder=place.shared)
-        result = run_steps(self._run("setup", place, programs, self._replicas.ready_seconds))
+        result = run_steps(self._run("setup", place, ScriptStep(programs), self._replicas.ready_seconds))
         if result.exit_code != 0 and not result.is_interrupted:
             advice = ", or raise `ready_seconds`" if result.exit_code is None else ""
             if is_in_runner():
@@ -74,6 +77,8 @@ class ClusterScripts:
         replicas, system = self._replicas, self._replicas.system
         if name == "recover" and (problem := replicas.known_failure() or (yield from self._await_start_steps())):
             return problem
+        if name == "recover" and self.promotions and (problem := (yield from self.promotions.rejoin_all())):
+            return problem
         if name not in system.cluster_scripts:
             return ""
         place, deadline = replicas.places[replicas.names[0]], timing.monotonic() + replicas.ready_seconds
@@ -81,7 +86,7 @@ class ClusterScripts:
         reported: ScriptResult | None = None
         notices = WaitNotices()
         while reported is None or timing.monotonic() < deadline:
-            result = yield from self._run(name, place, programs, deadline - timing.monotonic())
+            result = yield from self._run(name, place, ScriptStep(programs), deadline - timing.monotonic())
             if result.exit_code == 0:
                 return ""
             if name == "ready" and any(map(replicas.is_left_out, replicas.names)):
@@ -119,10 +124,17 @@ class ClusterScripts:
         place = self._replicas.places[replica]
         programs = self._programs(place, script, command)
         programs = replace(programs, environment={**programs.environment, **(variables or {})})
-        return run_steps(self._run(f"script-{replica}", place, programs, seconds, is_interruptible, cancel))
+        return run_steps(self._run(f"script-{replica}", place, ScriptStep(programs), seconds, is_interruptible, cancel))
+
+    def operate(self, name: OperatorCommand, replica: str, primary: str) -> Generator[float, None, ScriptResult]:
+        """Run the command `promote` or `rejoin` for a replica. `primary` is the replica to replace or to follow."""
+        replicas = self._replicas
+        place, command = replicas.places[replica], command_of(replicas.system, name, replica)
+        with replicas.as_step(self._programs(place, command), command, replica, primary) as step:
+            return (yield from self._run(f"{name}-{replica}", place, step, replicas.ready_seconds))
 
     def _programs(self, place: Place, script: str, arguments: Sequence[str] = ()) -> Programs:
-        """Return the settings of a replica's programs for a script. Neither tracing nor faults apply to the script."""
+        """Return the settings of a replica's programs for a script. No fault applies to the script."""
         own = self._replicas.system.programs_at(place)
         commands = {"script": ["sh", "-euc", script, *(["sh", *arguments] if arguments else [])]}
         return Programs(
@@ -133,14 +145,15 @@ class ClusterScripts:
         self,
         name: str,
         place: Place,
-        programs: Programs,
+        step: ScriptStep,
         seconds: float,
         is_interruptible: bool = True,
         cancel: threading.Event | None = None,
     ) -> Generator[float, None, ScriptResult]:
         deadline, host = timing.monotonic() + seconds, self._replicas.host
-        with self._unique(name) as unique, closing(host.start_script(unique, place, programs)) as process:
+        with self._unique(name) as unique, closing(host.start_script(unique, place, step.programs)) as process:
             while (code := process.exit_code()) is None and timing.monotonic() < deadline:
+                step.serve()
                 is_cancelled = cancel is not None and cancel.is_set()
                 if is_cancelled or (is_interruptible and self.interrupt.is_set()):
                     return ScriptResult(None, process.output(), is_interrupted=True)

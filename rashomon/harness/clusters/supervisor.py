@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 
 from rashomon.faults.cluster import ClusterError, Link, NetworkError
 from rashomon.faults.parallel import in_parallel
-from rashomon.harness.clusters import health
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.systems.compose.file import Instance
@@ -117,8 +116,7 @@ class Supervisor:
 
     def begin_run(self) -> None:
         """Report all exits from now on. Until then, a service may exit because another service is still starting."""
-        if self._host.begin_tracing():  # this stops services for a moment, which may cause an election
-            health.wait_until_healthy(self._replicas, time.monotonic() + self._replicas.ready_seconds)
+        self._host.sync_files()
         self._is_running = True
         self._reported.clear()
 

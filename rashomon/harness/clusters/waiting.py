@@ -10,7 +10,6 @@ from typing import TypeVar
 from rashomon.faults import timing
 from rashomon.harness.errors import NOTICES
 
-POLL_SECONDS = 0.02
 _NOTICE_SECONDS = 15.0
 
 _Result = TypeVar("_Result")
@@ -28,16 +27,6 @@ class WaitNotices:
         if (now := time.monotonic()) >= self._due:
             self._due = now + _NOTICE_SECONDS
             NOTICES.warning("still waiting after %.0f s: %s", now - self._began, describe())
-
-
-def wait_until(condition: Callable[[], bool], timeout_seconds: float, poll_seconds: float = POLL_SECONDS) -> bool:
-    """Wait until the condition holds. Returns whether it did in time."""
-    deadline = timing.monotonic() + timeout_seconds
-    while not condition():
-        if timing.monotonic() > deadline:
-            return False
-        timing.sleep(poll_seconds)
-    return True
 
 
 def run_steps(steps: Generator[float, None, _Result], wait: Callable[[float], None] = timing.sleep) -> _Result:

@@ -72,6 +72,25 @@ class TimedProof:
         has_shown = any(read.replica == replica and read.call_ns >= since_ns for read in self.reads_of_write())
         return None if has_shown else replica
 
+    def promoted_replica(self) -> str | None:
+        """Return the replica that was promoted in place of the writer of a lost write, and never showed that write."""
+        if not is_lasting(self.finding) or self.acknowledged_ns is None:
+            return None
+        for old_primary, new_primary, began_ns, completed_ns in self.timeline.promotions:
+            if old_primary == self.writer and self.acknowledged_ns <= completed_ns:
+                has_shown = any(read.replica == new_primary for read in self.reads_of_write())
+                has_restarted = self.timeline.restart(old_primary, self.acknowledged_ns, began_ns)
+                return None if has_shown or has_restarted else new_primary
+        return None
+
+
+def _promoted_without(proof: TimedProof) -> FoundCause | None:
+    # n1: write 1   (n1 is fenced, and n2 is promoted)   final read -> null
+    if (promoted := proof.promoted_replica()) is None:
+        return None
+    change = "the delete" if proof.change == "delete" else "it"
+    return FoundCause(f"{promoted} was promoted without {change}", replicas=(proof.writer, promoted))
+
 
 def _took_over(proof: TimedProof) -> FoundCause | None:
     # n1: write 1   (n2 takes over)   final read -> null
@@ -137,6 +156,7 @@ RULES: list[tuple[type, Callable[[Any], FoundCause | None]]] = [
     (WritePath, path_rules.never_repaired),
     (WritePath, path_rules.too_few_copies),
     (WritePath, path_rules.elected_without_write),
+    (TimedProof, _promoted_without),
     (TimedProof, _took_over),
     (TimedProof, _acknowledged_while_cut_off),
     (WritePath, path_rules.lost_by_all_holders),

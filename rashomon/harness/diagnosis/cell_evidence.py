@@ -12,7 +12,7 @@ from rashomon.harness.checkers.guarantees import (
     TRANSACTIONS_ISOLATED,
     WRITES_KEPT,
 )
-from rashomon.harness.diagnosis.fault_kinds import CRASH, DISK, NETWORK, NO_FAULT, PAUSE, POWER_LOSS, RESTART
+from rashomon.harness.diagnosis.fault_kinds import CRASH, DISK, NETWORK, NO_FAULT, PAUSE, POWER_LOSS, PROMOTION, RESTART
 from rashomon.harness.diagnosis.fault_timeline import replica_order
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import MIB, CountedKind, Counts
@@ -24,7 +24,13 @@ RECENT_SECONDS = 0.5
 KEPT = (WRITES_KEPT, DELETES_KEPT)
 _MIN_WRITES = 10
 _MIN_DELETES = 3
-_PLURAL_BY_KIND = {PAUSE: "pauses", CRASH: "crashes", POWER_LOSS: "power losses", RESTART: "restarts"}
+_PLURAL_BY_KIND = {
+    PAUSE: "pauses",
+    CRASH: "crashes",
+    POWER_LOSS: "power losses",
+    RESTART: "restarts",
+    PROMOTION: "promotions",
+}
 _RESTARTS = (CRASH, POWER_LOSS, RESTART)
 _OUTAGES = (NETWORK, PAUSE, CRASH, POWER_LOSS)
 _OF_DATA = (*KEPT, RESULTS_CORRECT, TRANSACTIONS_ISOLATED, READS_CURRENT)

@@ -11,10 +11,11 @@ the counts on which the cell rests. `held_rules.py` says what withholds a cell, 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal, NamedTuple
 
+from rashomon.harness.checkers.diagnosis import AcceptedDamage
 from rashomon.harness.checkers.guarantees import (
     DELETES_KEPT,
     DELIVERED_ONCE,
@@ -26,18 +27,23 @@ from rashomon.harness.checkers.guarantees import (
     severity_rank,
 )
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
+from rashomon.harness.diagnosis.acceptance.entries import add_up, count_accepted, describe_accepted
 from rashomon.harness.diagnosis.cell_evidence import NO_DEQUEUE, PHRASE_BY_ZERO, describe_evidence, why_thin, zeros_of
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
-from rashomon.harness.diagnosis.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, RESTART, in_order
+from rashomon.harness.diagnosis.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, PROMOTION, RESTART, in_order
 from rashomon.harness.diagnosis.held_rules import ALL_DELIVERED, RULE_BY_NAME, RULES
-from rashomon.harness.history.counts import Counts
+from rashomon.harness.history.counts import LEADER_HITS, TAKEOVERS, Counts
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.text import counted, join_names
 
-CellState = Literal["violated", "missing", "silent", "measured", "held", "unknown", "not tested"]
+CellState = Literal["violated", "missing", "accepted", "silent", "measured", "held", "unknown", "not tested"]
 _MISSING = "missing"
 _PARTICIPLE_BY_GUARANTEE = {DELIVERED_ONCE: "repeated", ORDER_KEPT: "reordered"}
 _NO_SUCH_FAULT = "No run has had such a fault. Add one to `faults`, or let a search run longer."
+_NO_PROMOTION = (
+    "No run has promoted a standby. If a run has tried it, its report says why that failed. Otherwise add `promote` to "
+    "`faults`, or let a search run longer."
+)
 _NO_CLEAN_STOP = (
     "No run has stopped a replica cleanly; a restart after a kill counts as a crash. Add `restart` to `faults`, or let a "
     "search run longer."
@@ -50,6 +56,10 @@ _FAILS_IN_CRASH = (
     "A power loss includes a crash, under which the guarantee was violated. That finding hides other causes."
 )
 _FAILS_WITHOUT_FAULT = "The guarantee was violated even without a fault. That finding hides other causes."
+_NO_FAILOVER = (
+    "No failover was tested, because no replica took over from the leader. If an operator promotes a standby, add that "
+    "command to the system description as `promote`."
+)
 _NO_REASON = "Version 0.4.0 recorded no reason. Run again."
 
 
@@ -69,7 +79,7 @@ class Cell:
     reason: str = field(default="", kw_only=True)
     """With `unknown` and `not tested`, why the cell has that state, and what to change."""
     rests_on: str = field(default="", kw_only=True)
-    """With `held`, or a measurement of nothing, the counts of its runs and their zeros."""
+    """With `held`, or a measurement of nothing, the counts of its runs and their zeros. Also what was accepted."""
     met: Counts | None = field(default=None, kw_only=True)
     """With `held`, what the faults of all those runs have met, if the runs have recorded it."""
     thin: str = field(default="", kw_only=True)
@@ -105,6 +115,8 @@ class ConsistencyTable:
     rows: tuple[GuaranteeRow, ...]
     never_met: tuple[str, ...] = ()
     """A sentence for each zero that limits some cells, but does not make them thin."""
+    allowed: tuple[str, ...] = field(default=(), kw_only=True)
+    """A sentence for each behavior that the later runs of a search have allowed, because a finding had shown it."""
 
     @property
     def columns(self) -> list[str]:
@@ -129,7 +141,8 @@ class ConsistencyTable:
     @property
     def remarks(self) -> list[tuple[str, str]]:
         """The label and the text of each line below the table."""
-        remarks = [("thin", sentence) for sentence in self.thin_cells]
+        remarks = [("later runs", sentence) for sentence in self.allowed]
+        remarks += [("thin", sentence) for sentence in self.thin_cells]
         remarks += [(state, f"{cells}. {text}") for state, cells, text in self.reasons]
         return [*remarks, ("not covered", " ".join(self.never_met))] if self.never_met else remarks
 
@@ -176,6 +189,12 @@ class TableBuilder:
     """Why no run will have such a fault, and what to change."""
     unknown_kinds: Sequence[str] = ()
     """The excluded kinds for which that reason replaces `not tested` with `unknown`."""
+    weakened: Collection[str] = ()
+    """The guarantees of which later runs have required only the part that held without a fault."""
+    has_avoided_failed_start: bool = False
+    """Whether later runs have spared the files whose loss kept the replicas down."""
+    accepted: dict[tuple[str, ...], tuple[AcceptedDamage, str]] = field(default_factory=dict)
+    """By entry, guarantee and kinds of fault, the total that was accepted, and the run with the worst of it."""
     _guarantees: set[str] = field(default_factory=set)
     _best_by_cell: dict[tuple[str, str], tuple[GuaranteeTest | MissedTest, str]] = field(default_factory=dict)
     _held_runs_by_cell: Counter[tuple[str, str]] = field(default_factory=Counter)
@@ -184,6 +203,8 @@ class TableBuilder:
     _met_by_cell: dict[tuple[str, str], Counts] = field(default_factory=dict)
     _runs_with_missing_elements: dict[tuple[str, str], tuple[int, str]] = field(default_factory=dict)
     """By cell, the number of runs that only `ALL_DELIVERED` has kept from `held`, and the latest of them."""
+    _has_takeover: bool = False
+    _has_outage_without_takeover: bool = False
     _doubts: set[str] = field(default_factory=set)
     _doubted_run_by_cell: dict[tuple[str, str], str] = field(default_factory=dict)
     _injected_kinds: set[str] = field(default_factory=set)
@@ -202,6 +223,9 @@ class TableBuilder:
         """Add everything about a run except its confirmed damage."""
         self._guarantees.update(guarantees.names)
         self._doubts.update(guarantees.doubts)
+        for met in guarantees.met.values():
+            self._has_takeover |= met[TAKEOVERS] > 0
+            self._has_outage_without_takeover |= met[LEADER_HITS] > 0 and met.is_zero(TAKEOVERS)
         tests: list[GuaranteeTest | MissedTest] = [*guarantees.tests, *guarantees.missed]
         for test in tests:
             cell = (test.guarantee, test.faults)
@@ -217,6 +241,12 @@ class TableBuilder:
         for damage in guarantees.damage:
             if not damage.is_confirmed:
                 self.add_finding(_MISSING, damage, run)
+        for accepted in guarantees.accepted:
+            key = accepted.entry, accepted.guarantee, *accepted.faults
+            known, worst_run = self.accepted.get(key, (replace(accepted, count=0), run))
+            total = add_up([known, accepted])
+            self.accepted[key] = total, worst_run if total.behavior == known.behavior else run
+            self._guarantees.add(accepted.guarantee)
 
     def _add_evidence(self, cell: tuple[str, str], met: Counts | None) -> None:
         if met is None:
@@ -230,7 +260,7 @@ class TableBuilder:
         faults = frozenset(damage.faults or [NO_FAULT])
         self._guarantees.add(damage.guarantee)
         self.columns |= faults
-        if kept_cluster_down(damage):
+        if kept_cluster_down(damage) and not self.has_avoided_failed_start:
             self._fatal_kinds |= faults
         sighting = _Sighting(damage.guarantee, label, faults)
         self._run_by_sighting[sighting] = self._run_by_sighting.get(sighting) or run
@@ -255,7 +285,9 @@ class TableBuilder:
             for guarantee in sorted(self._guarantees - minor, key=lambda name: (severity_rank(name), name))
         ]
         table = ConsistencyTable(self.system, tuple(rows))
-        return replace(table, never_met=tuple(table.name_cells(_other_zeros))) if rows and columns else None
+        lacks_failover = self._has_outage_without_takeover and not (self._has_takeover or PROMOTION in columns)
+        never_met = [*([_NO_FAILOVER] if lacks_failover else []), *table.name_cells(_other_zeros)]
+        return replace(table, never_met=tuple(never_met)) if rows and columns else None
 
     def _smallest_sightings(self) -> Iterable[_Sighting]:
         """Leave out a sighting under several kinds of fault if the same finding needs only some of them."""
@@ -271,12 +303,16 @@ class TableBuilder:
             if sighting.guarantee == guarantee and kind in sighting.faults:
                 run_by_label.setdefault(sighting.label, self._run_by_sighting[sighting])
         missing = run_by_label.pop(_MISSING, None)
+        accepted = self._accepted_cell(guarantee, kind)
         if run_by_label:
-            return Cell(kind, "violated", tuple(CellEntry(label, run) for label, run in run_by_label.items()))
+            entries = (CellEntry(label, run) for label, run in run_by_label.items())
+            return replace(accepted, state="violated", evidence=(*entries, *accepted.evidence))
         if missing is not None:
             return Cell(kind, "missing", (CellEntry(_MISSING, missing),))
         if (guarantee, kind) in self._doubted_run_by_cell:
             return _open_cell(kind, "unknown", _ONLY_WITH_OTHERS, self._doubted_run_by_cell[guarantee, kind])
+        if accepted.evidence:
+            return accepted
         best = self._best_by_cell.get((guarantee, kind))
         if kind in self.unknown_kinds and (best is None or isinstance(best[0], MissedTest)):
             return _open_cell(kind, "unknown", self.reason_by_excluded_kind[kind])
@@ -288,15 +324,33 @@ class TableBuilder:
         reason_by_included_kind = {NO_FAULT: _FAILS_WITHOUT_FAULT} | (
             {CRASH: _FAILS_IN_CRASH} if kind == POWER_LOSS else {}
         )
+        if guarantee in self.weakened:
+            del reason_by_included_kind[NO_FAULT]
         for included, reason in reason_by_included_kind.items() if cell.state == "held" and kind != NO_FAULT else ():
             if (other := self._cell(guarantee, included, sightings)).state == "violated":
                 return _open_cell(kind, "unknown", reason, other.evidence[0].run)
         return cell
 
+    def _accepted_cell(self, guarantee: str, kind: str) -> Cell:
+        """Return a cell with what was accepted under a kind of fault. It has no evidence if nothing was."""
+        records = [
+            (damage, run)
+            for damage, run in self.accepted.values()
+            if damage.guarantee == guarantee and kind in (damage.faults or [NO_FAULT])
+        ]
+        if not records:
+            return Cell(kind, "accepted", ())
+        _, run = max(records, key=lambda record: record[0].behavior.seconds)
+        entries = dict.fromkeys(item.entry for item, _ in records)
+        totals = [add_up([item for item, _ in records if item.entry == entry]) for entry in entries]
+        text = f"accepted: {count_accepted(add_up(totals))}"
+        return Cell(kind, "accepted", (CellEntry(text, run),), rests_on="; ".join(map(describe_accepted, totals)))
+
     def _why_no_test(self, kind: str) -> str:
         if kind in self._injected_kinds:
             return "No run with such a fault has checked this guarantee. Add a case, or let a search run longer."
-        return self.reason_by_excluded_kind.get(kind, _NO_CLEAN_STOP if kind == RESTART else _NO_SUCH_FAULT)
+        reasons = {RESTART: _NO_CLEAN_STOP, PROMOTION: _NO_PROMOTION, **self.reason_by_excluded_kind}
+        return reasons.get(kind, _NO_SUCH_FAULT)
 
     def _cell_of_test(self, test: GuaranteeTest | MissedTest, run: str) -> Cell:
         kind = test.faults

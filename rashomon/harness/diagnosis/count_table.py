@@ -16,7 +16,11 @@ from rashomon.harness.history.faults import RecordedInjection
 
 
 def count_run(
-    activity: Activity, faults: Sequence[RecordedInjection], roles: Sequence[RoleInterval], members: Sequence[str]
+    activity: Activity,
+    faults: Sequence[RecordedInjection],
+    roles: Sequence[RoleInterval],
+    members: Sequence[str],
+    routers: Sequence[str] = (),
 ) -> RunCounts:
     """Return a run's table of counts. Each period costs one binary search for each role and kind."""
     times_by_cell = _times_by_role_and_kind(activity, roles)
@@ -44,7 +48,7 @@ def count_run(
                 takeovers=None if stops_all(fault, members) else _count_takeovers(leaders, fault.began, end),
             )
         )
-    silent = set(members) - {source.replica for source in activity.times_by_source}
+    silent = set(routers or members) - {source.replica for source in activity.times_by_source}
     last_role_by_replica = {role.replica: role.role for role in roles if role.role}
     unused: Successes = {last_role_by_replica.get(replica, replica): {} for replica in silent}
     return RunCounts(

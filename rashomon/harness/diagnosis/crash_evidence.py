@@ -40,7 +40,7 @@ def with_crash_evidence(
         kept = [files for restart in restarts if (files := keep(*restart))]
         if kept:
             kinds.add(kind)
-        states = outages.describe_partial_files()
+        states = [*outages.describe_partial_files(), *outages.describe_direct_writes()]
         return replace(finding, crash=CrashEvidence(states, kept)) if states or kept else finding
 
     return [
@@ -84,6 +84,17 @@ class _Outages:
         if len(sentences) > _MAX_STATES:
             sentences[_MAX_STATES:] = ["The evidence of the faults lists more partly written files."]
         return sentences
+
+    def describe_direct_writes(self) -> list[str]:
+        """Say if a power loss between those operations discarded writes that some disks would have kept."""
+        sentences = [
+            f"{fault.title} discarded direct writes to {replica}'s {name}, which only a disk with a volatile cache loses."
+            for fault in self._earlier
+            if fault.began >= self._since
+            for replica in self._replicas(fault)
+            for name in fault.direct_files(replica)
+        ]
+        return sentences[:1]
 
 
 def _save(archive: RestartArchive, kill: int, replica: str, directory: Path) -> KeptFiles | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from rashomon.harness.checkers.diagnosis import Diagnosis
 from rashomon.harness.checkers.guarantees import (
@@ -15,6 +16,7 @@ from rashomon.harness.checkers.guarantees import (
 )
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import Conditions
+from rashomon.harness.diagnosis.acceptance.entries import needed_by_all
 from rashomon.harness.diagnosis.exposure import Exposure
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose, shows_damage
 from rashomon.harness.history.events import Event
@@ -49,7 +51,10 @@ def find_damage(
     for number, checker, diagnosis in _diagnoses(checks, RunEvidence.of(spec, history, injections)):
         cause = diagnosis.cause.kind if diagnosis.cause else ""
         key = diagnosis.guarantee, diagnosis.anomaly, cause, diagnosis.were_all_down, *diagnosis.faults
-        if diagnosis.is_effect or key in damage_by_key:
+        if diagnosis.is_effect:
+            continue
+        if first := damage_by_key.get(key):
+            damage_by_key[key] = replace(first, behaviors=needed_by_all([first.behaviors, diagnosis.behaviors]))
             continue
         faults = [fault for fault in injections if fault.number in diagnosis.fault_numbers]
         needs_wait = diagnosis.guarantee in (WRITES_KEPT, DELETES_KEPT) or checker == Conditions.name
@@ -62,6 +67,7 @@ def find_damage(
             finding=number,
             is_confirmed=not (has_stopped_waiting and needs_wait),
             met=exposure.circumstances(faults) if exposure and faults else None,
+            behaviors=diagnosis.behaviors,
         )
     return sorted(damage_by_key.values(), key=lambda damage: (severity_rank(damage.guarantee), damage.finding))
 

@@ -36,7 +36,8 @@ from rashomon.harness.history import counts
 from rashomon.harness.history.counts import Counts, RunCounts
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.system import EVENTUAL, System
+from rashomon.harness.systems.routers import has_routers, members_behind_routers
+from rashomon.harness.systems.system import WEAK_MODELS, System
 from rashomon.harness.text import list_first
 
 _MAX_LISTED = 3
@@ -73,6 +74,7 @@ class Exposure:
     ) -> None:
         self._spec = spec
         self._system = system
+        self._members = members_behind_routers(system, spec)
         self._activity = activity
         self._takeovers_by_number = {row.number: row.takeovers for row in table.faults}
         self._unread = table.unread
@@ -110,7 +112,7 @@ class Exposure:
     @cached_property
     def _kinds_that_hit_leader(self) -> set[str]:
         """One run must hit all possible leaders, because each cluster elects its own."""
-        members = self._spec.initial_members
+        members = self._members
         hits_by_kind: dict[str, set[str]] = {}
         for fault in (
             fault for fault in self._verified if _separates_servers(fault) or kind_of_injection(fault) == RESTART
@@ -154,7 +156,7 @@ class Exposure:
             by_name[counts.WRITTEN_BYTES] = activity.written_bytes[by_name[counts.WRITES]]
         if fault is None:
             return Counts(by_name=by_name, unread=self._unread)
-        if self._system.consistency == EVENTUAL and activity.has_overwrites:
+        if self._system.consistency in WEAK_MODELS and activity.has_overwrites:
             by_name[counts.LASTING_OVERWRITES] = self._lasting_overwrites.before(exposed_until)
         long_ago = self._writes.before(fault.begun_at - RECENT_SECONDS * 1e9)
         by_name[counts.RECENT_WRITES] = self._writes.before(exposed_until) - long_ago
@@ -170,7 +172,7 @@ class Exposure:
 
     def _count_replication(self, fault: RecordedInjection) -> dict[str, int]:
         """Count what a fault has demanded of the other replicas."""
-        members = set(self._spec.initial_members)
+        members = set(self._members)
         if len(members) == 1:
             return {}
         writes = self._writes.during(fault)
@@ -187,7 +189,7 @@ class Exposure:
         # If the cut-off replica has taken the writes itself, the others have missed them:
         #     n1 (primary) is isolated;  n1 acknowledges a write;  healing;  n2 and n3 reject all reads
         idle = members - {write.replica for write in writes}
-        if missed and (behind := idle.intersection(fault.targets) or idle):
+        if missed and not has_routers(self._system) and (behind := idle.intersection(fault.targets) or idle):
             by_name[counts.CAUGHT_UP_READS] = sum(
                 count_between(times, fault.healing_or_never, math.inf)
                 for source, times in self._activity.times_by_source.items()
@@ -216,7 +218,7 @@ class Exposure:
         return by_name
 
     def _restarts_all(self, fault: RecordedInjection) -> bool:
-        is_total = len(self._spec.initial_members) == 1 or any(stops_all(fault, group) for group in self._groups)
+        is_total = len(self._members) == 1 or any(stops_all(fault, group) for group in self._groups)
         return is_total and kind_of_injection(fault) == RESTART
 
     def _end_of_total_outage(self, fault: RecordedInjection) -> float | None:
@@ -234,7 +236,7 @@ class Exposure:
     @cached_property
     def _groups(self) -> list[Sequence[str]]:
         services = self._system.services(self._spec.replicas)
-        return [self._spec.initial_members, *filter(None, services.instances.values())]
+        return [self._members, *filter(None, services.instances.values())]
 
     def _unmet_power_rules(self, fault: RecordedInjection) -> dict[HeldRule, str]:
         """Another power loss of the run may have reached the data instead, because a replica that only forwards has none."""

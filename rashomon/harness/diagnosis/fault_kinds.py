@@ -18,9 +18,10 @@ POWER_LOSS: Final = "power loss"
 RESTART: Final = "restart"
 DISK: Final = "disk"
 MEMBERSHIP: Final = "membership"
+PROMOTION: Final = "promotion"
 _OTHER: Final = "other"
 USUAL_KINDS: Final = (NO_FAULT, NETWORK, PAUSE, CRASH, POWER_LOSS)
-FAULT_KINDS: Final = (*USUAL_KINDS, RESTART, "clock", DISK, MEMBERSHIP, _OTHER)
+FAULT_KINDS: Final = (*USUAL_KINDS, RESTART, PROMOTION, "clock", DISK, MEMBERSHIP, _OTHER)
 
 
 def kind_of_fault(fault: str, loses_power: bool) -> str:

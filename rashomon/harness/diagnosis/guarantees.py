@@ -72,7 +72,8 @@ from rashomon.harness.history.functions import DELETE
 from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
-from rashomon.harness.systems.system import EVENTUAL
+from rashomon.harness.systems.routers import members_behind_routers, routers_of
+from rashomon.harness.systems.system import WEAK_MODELS
 from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads import WORKLOADS
 
@@ -136,7 +137,8 @@ class GuaranteeEvidence:
         self._system = system_of(spec)
         self._promises_current_reads = looks_for_stale_reads(spec)
         self._activity = ActivityReader(self._workload, may_be_stale=not self._promises_current_reads).read(history)
-        self.counts = count_run(self._activity, injections, read_roles(statuses, 0, injections), spec.initial_members)
+        members, routers = members_behind_routers(self._system, spec), routers_of(self._system, spec)
+        self.counts = count_run(self._activity, injections, read_roles(statuses, 0, injections), members, routers)
         self._exposure = Exposure(spec, self._system, self._activity, injections, self.counts, missed_stale_reads)
         self._conditions = recorded_conditions(self._activity.harness_events)
         self._has_stopped_waiting = any(event.get("f") == STOPPED_WAITING for event in self._activity.harness_events)
@@ -249,7 +251,7 @@ class GuaranteeEvidence:
             unmet[rules.COMPARED_REPLICAS] = ""
         if self._model is not None and not has_declarations(self._model):
             unmet[rules.DECLARED_MODEL] = ""
-        if self._system.consistency == EVENTUAL and any(gap.served for gap in self._gaps or ()):
+        if self._system.consistency in WEAK_MODELS and any(gap.served for gap in self._gaps or ()):
             unmet[rules.NO_DOUBTFUL_RETURN] = ""
         if any(check.checker == AtLeastOnce.name and check.statistics.get("unaccounted") for check in checks):
             unmet[rules.ALL_DELIVERED] = ""
@@ -261,7 +263,10 @@ class GuaranteeEvidence:
         elif undecided:
             check = undecided[0]
             doubt = check.sentence if check.verdict == "unknown" else "some keys were not checked"
-            unmet[rules.DECIDED] = shorten(first_line(doubt), _MAX_DETAIL_LENGTH)
+            doubt = first_line(doubt)
+            if len(doubt) > _MAX_DETAIL_LENGTH:  # keep whole sentences, unless the first is too long
+                doubt = doubt[:_MAX_DETAIL_LENGTH].rpartition(". ")[0] or shorten(doubt, _MAX_DETAIL_LENGTH)
+            unmet[rules.DECIDED] = doubt
         return unmet
 
     # ---- whether it saw none
@@ -277,8 +282,9 @@ class GuaranteeEvidence:
             return self._has_no_gap(self._may_be_lag)
         if guarantee not in _SEEN_BY_FINAL_READS:
             return True
-        has_wrong_data = RESULTS_CORRECT in violated or TRANSACTIONS_ISOLATED in violated
-        if has_wrong_data or not self._is_met(DATA_SEEN_AGAIN):
+        # `isolation` looks for every acknowledged write in the final reads, whichever level the transactions violate.
+        hides_losses = TRANSACTIONS_ISOLATED in violated and "isolation" not in checker_names(self._spec)
+        if RESULTS_CORRECT in violated or hides_losses or not self._is_met(DATA_SEEN_AGAIN):
             return False
         if guarantee == DELETES_KEPT:  # a store that has lost the write too looks as if it had kept the delete
             return WRITES_KEPT not in violated and self._has_no_gap(lambda gap: gap.write.f == DELETE)

@@ -112,8 +112,6 @@ class _Diagnoser:
             is_effect=self._proves_loss if is_on_lost_key else bool(finding.caused_by),
             write=proof.write.get("index"),
             read=proof.read.get("index"),
-            acknowledged_ns=proof.acknowledged_ns,
-            takeover_ns=next((takeover.noticed_ns for takeover in proof.takeovers(proof.write.get("call"))), None),
             faults=in_order([*kinds_of_injections(faults), *([NETWORK] if run.has_unreliable_network else [])]),
             fault_numbers=[fault.number for fault in faults],
             were_all_down=any(stops_all(fault, run.replicas) for fault in faults),
@@ -128,6 +126,8 @@ class _Diagnoser:
 
     def _cause(self, proof: TimedProof, guarantee: str) -> FindingCause | None:
         finding = proof.finding
+        if finding.scene:
+            return FindingCause(phrase=finding.scene.cause, kind=finding.scene.cause, evidence="scene")
         explanation = finding.explanation
         if explanation is None or not (explanation.cause or explanation.facts):
             # Other anomalies, such as a wrong order, have explanations that need no missed write.
@@ -142,12 +142,15 @@ class _Diagnoser:
         kind = explanation.cause_kind
         if not explanation.cause or (kind == NOT_RECEIVED and is_lasting(finding)):
             return None
+        phrase = explanation.cause
+        if kind == TOO_FEW_COPIES and (promoted := proof.promoted_replica()):
+            phrase += f", and {promoted} was promoted without it"
         if guarantee == READS_CURRENT:
             kind = NOT_RECEIVED if kind in (TOO_FEW_COPIES, ELECTION) else kind
         elif kind == NOT_RECEIVED:
             kind = ""
         evidence = "failed start" if finding.replica_exit else "path"
-        return FindingCause(phrase=explanation.cause, kind=kind, replicas=explanation.cause_replicas, evidence=evidence)
+        return FindingCause(phrase=phrase, kind=kind, replicas=explanation.cause_replicas, evidence=evidence)
 
     def _may_be_stale_at_first(self, finding: Finding, has_faults: bool) -> bool:
         """Return whether the proof of a loss ends with a read that may only have been stale.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple
 
+from rashomon.faults.promotion import PROMOTED
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import Stop
 from rashomon.harness.diagnosis.fault_timeline import (
@@ -36,6 +37,13 @@ class Takeover(NamedTuple):
         return self.noticed_ns - _SAMPLING_NS
 
 
+class Promotion(NamedTuple):
+    old_primary: str
+    new_primary: str
+    began_ns: int
+    completed_ns: int
+
+
 class Outage(NamedTuple):
     """A fault that kept a running replica from the majority."""
 
@@ -53,6 +61,12 @@ class Timeline:
         self.has_roles = any(role.is_leader for role in roles)
         self._faults = [fault for fault in faults if fault.applied_at is not None and not fault.had_no_effect]
         self.stops = self._find_stops()
+        self.promotions = [
+            Promotion(fault.targets[0], str(row[PROMOTED]), fault.began, fault.completed_at or fault.began)
+            for fault in self._faults
+            for row in fault.measurements
+            if PROMOTED in row and fault.targets
+        ]
 
     @classmethod
     def read(
@@ -92,7 +106,12 @@ class Timeline:
 
     def takeovers(self, first_ns: int, last_ns: int) -> list[Takeover]:
         """Return the replicas that became leaders after the first time, and by about the last. Resuming is no takeover."""
-        takeovers = []
+        promotions = [] if self.has_roles else self.promotions
+        takeovers = [
+            Takeover(promotion.new_primary, promotion.completed_ns)
+            for promotion in promotions
+            if first_ns < promotion.completed_ns <= last_ns + _SAMPLING_NS
+        ]
         leaders: set[str] = set()
         for role in sorted(self.roles, key=lambda role: role.began):
             if role.is_leader and role.replica not in leaders and first_ns < role.began <= last_ns + _SAMPLING_NS:

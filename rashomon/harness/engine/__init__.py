@@ -23,8 +23,8 @@ The path of a fault:
    disks or clocks (`faults/claims.py`).
 3. The cluster combines the claims on each target. A stronger link fault wins only for the data that it affects, and a
    kill outranks a pause. In `clusters/cluster.py`, the host kills and pauses replicas, and the network cuts links. For
-   a power loss, `clusters/power.py` discards the writes that were not synced, which `clusters/tracing/` reconstructs
-   from the output of strace. `simulation/simulator/cluster.py` is the simulated counterpart.
+   a power loss, `clusters/power.py` discards the writes that were not synced, with the undo log of
+   `call_server/`. `simulation/simulator/cluster.py` is the simulated counterpart.
 4. The fault's `verify` measures the effect, and the injector records this evidence in the history. Healing is verified
    too.
 

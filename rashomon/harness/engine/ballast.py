@@ -23,7 +23,6 @@ _MIN_MIB_PER_SECOND = 0.5
 _KEYS_READ_AGAIN = 32
 _COPIES = 8
 """The room that a replica gets for each byte. It may have a log, a table, a snapshot and a cache."""
-_TRACED_COPIES = 32
 _MAX_ERROR_LENGTH = 120
 
 
@@ -38,8 +37,7 @@ class Ballast:
         self._history = history
         self._tick = tick
         self._error = ""
-        copies = _TRACED_COPIES if spec.needs_sync_tracing else _COPIES
-        self._mib = int(min(spec.ballast_mib, free_bytes / 2**20 / copies / spec.replicas))
+        self._mib = int(min(spec.ballast_mib, free_bytes / 2**20 / _COPIES / spec.replicas))
         for number, writer in enumerate(self._writers):
             writer.remaining = len(range(number, self._mib * VALUES_PER_MIB, len(self._writers)))
 

@@ -29,10 +29,11 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.faults.scripts import scripts_of
 from rashomon.faults.targets import Status, candidates_of, names_role, targets_in, unknown_target_problem
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.capabilities import run_context
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.leaders import current_leader, isolated_replicas
-from rashomon.harness.clusters.waiting import run_steps, wait_until
+from rashomon.harness.clusters.waiting import run_steps
 from rashomon.harness.engine.injector import FaultAttempt, Injector, StepResult
 from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
@@ -116,7 +117,7 @@ class LiveCluster:
         context = replace(
             context,
             leader_role=cluster.leader_role,
-            lacks_sync_tracing=system.lacks_sync_tracing,
+            lacks_sync_tracing=system.client_interface is not None and not system.is_traced,
             is_running=True,
             problem_of_upgrade=lambda changes: (
                 system.problem_of_upgrade(changes) or system.missing_for_upgrade(changes)
@@ -291,7 +292,7 @@ class LiveCluster:
             return
         if not names_role(target, self.replicas, map(cluster.part, self.replicas), self._context.services):
             return
-        if not wait_until(lambda: bool(candidates_of(target, cluster, self.replicas)), ROLE_SECONDS, _POLL_SECONDS):
+        if not wait_until(lambda: candidates_of(target, cluster, self.replicas), ROLE_SECONDS, _POLL_SECONDS):
             raise NoLeader(
                 f"no replica reported being the {target} within {ROLE_SECONDS:g} s: heal other faults first, or name "
                 f"a replica as the target, such as {self.replicas[0]}"

@@ -286,6 +286,11 @@ def role_of(cluster: Cluster, replica: str) -> str | None:
     return None
 
 
+def leaders_among(cluster: Cluster, replicas: Iterable[str]) -> list[str]:
+    """Return the replicas that report the leader's role, if the system has one."""
+    return [replica for replica in replicas if cluster.leader_role and role_of(cluster, replica) == cluster.leader_role]
+
+
 def append_samples(path: Path, samples: Iterable[Sample]) -> None:
     with path.open("a", encoding="utf-8") as file:
         file.writelines(json.dumps(sample, separators=(",", ":")) + "\n" for sample in samples)

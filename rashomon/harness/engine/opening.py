@@ -74,7 +74,8 @@ class Opening:
     def _has_formed(self) -> bool:
         counts = self._clients.outcomes.counts()
         only_reads = counts["ok"] == sum(counts.values()) >= _OPERATIONS_OF_READERS
-        return only_reads or self._clients.activity.latest_change() is not None
+        # The check of a client has to see a write. Readers can be that far before the first writer has connected.
+        return (only_reads and not self._spec.probes_client) or self._clients.activity.latest_change() is not None
 
     def _may_form(self, seconds_left: float) -> bool:
         errors = count_errors(self._history.recent())

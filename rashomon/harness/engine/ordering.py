@@ -27,7 +27,7 @@ from typing import Any
 
 from rashomon.faults.cluster import Cluster
 from rashomon.faults.targets import replace_targets
-from rashomon.harness.engine.monitor import role_of
+from rashomon.harness.engine.monitor import leaders_among
 from rashomon.harness.spec.run import RunSpec, ScenarioStep
 from rashomon.harness.workloads.client_process import Task, Wait
 
@@ -187,8 +187,6 @@ def step_order(spec: RunSpec, cluster: Cluster) -> StepOrder | None:
     """Return a `StepOrder` if the run replays a scenario with a recorded order of events, or None for any other run."""
     if spec.scenario is None or not spec.scenario.order:
         return None
-    return StepOrder(spec.scenario.order, cluster.replicas, time.monotonic, partial(_leaders, cluster))
-
-
-def _leaders(cluster: Cluster) -> list[str]:
-    return [replica for replica in cluster.replicas if role_of(cluster, replica) == cluster.leader_role is not None]
+    return StepOrder(
+        spec.scenario.order, cluster.replicas, time.monotonic, partial(leaders_among, cluster, cluster.replicas)
+    )

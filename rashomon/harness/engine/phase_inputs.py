@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from rashomon.harness.engine.monitor import Leaders, RunCluster
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import History, TaskRuntime
+from rashomon.harness.history.events import Event
 from rashomon.harness.workloads.client_process import Task
 
 
@@ -23,7 +24,7 @@ class PhaseEnvironment(NamedTuple):
     leaders: Leaders | None
     """Tells clients where the leader is, if they cannot find it themselves. `monitoring` keeps it up to date."""
     is_traced: bool = False
-    """Whether the replicas run under `strace`, and so need more time for healing and recovery."""
+    """Whether the replicas have an undo log, and so need more time for healing and recovery."""
     have_all_exited: Callable[[], bool] = lambda: False
     """Returns whether no operation can succeed any more, unless a fault restarts a replica."""
     free_bytes: Callable[[], float] = lambda: math.inf
@@ -44,6 +45,8 @@ class KnownDamage(NamedTuple):
     """If true, the final reads wait only briefly for data that no replica has."""
     has_replica_behind: bool = False
     """If true, they wait only briefly for a replica that lags."""
+    waits_until: float = math.inf
+    """After this Unix time, both waits are brief, because the search is about to end."""
 
 
 class PhaseControls(NamedTuple):
@@ -61,3 +64,5 @@ class PhaseControls(NamedTuple):
     """Ends only the working phase by returning True."""
     formation_seconds: float = 0.0
     """How long the faults wait for the first acknowledged change, if nothing else has shown that the cluster has formed."""
+    revise: Callable[[Sequence[Event]], Sequence[Event]] = lambda events: events
+    """Returns the events of some keys without the losses that `accept` lists, so that the final reads do not wait for them."""

@@ -21,7 +21,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, nullcontext
 from functools import partial
-from typing import ClassVar, Protocol
+from typing import ClassVar, Protocol, cast
 
 from rashomon.faults.fault import RunContext
 from rashomon.faults.services import services_of
@@ -37,6 +37,7 @@ from rashomon.harness.engine.monitor import LinkPings, role_of
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.opening import Opening
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
+from rashomon.harness.engine.recent_writes import DirectCluster, RecentWrites
 from rashomon.harness.engine.recovery.evidence import VerifiedFinalReads
 from rashomon.harness.engine.recovery.final_reads import PatientFinalReads
 from rashomon.harness.engine.recovery.replicas import ReplicaRecovery
@@ -59,9 +60,7 @@ _RECOVERY_WITHOUT_MAJORITY_SECONDS = 10.0
 """How long a search waits for recovery if most replicas have failed to start. A stall would be no finding then."""
 _OPERATIONS_CHECK_SECONDS = 8.0
 _POWER_SECONDS = 90.0
-"""Extra time for healing when an external system loses power, because the trace of its replicas' writes has to be
-replayed first.
-"""
+"""Extra time for healing when an external system loses power, because its files have to be rolled back first."""
 _TRACED_GRACE_FACTOR, _MAX_TRACED_GRACE_SECONDS = 3, 60.0
 """Tracing slows down recovery. A stall is then a violation only if it lasts this much beyond `recovery_seconds`."""
 
@@ -121,6 +120,7 @@ class Phases:
         self._is_work_done = controls.is_work_done
         self._is_enough = controls.is_enough
         self._known_damage = controls.known_damage
+        self._revise = controls.revise
         self._recovery_seconds = spec.recovery_seconds
         self._leaders = environment.leaders
         self._is_traced = environment.is_traced
@@ -142,6 +142,8 @@ class Phases:
         """The time of the healing and the pings sent since then, if a real cluster did not recover in time. Otherwise
         None.
         """
+        if promotions := getattr(cluster, "promotions", None):
+            promotions.reader_of_recent_keys = partial(RecentWrites, cast(DirectCluster, cluster), workload, history)
         self.clients = self.clients_class(
             workload,
             spec.clients,
@@ -153,8 +155,8 @@ class Phases:
             controls.order,
             cluster.recognizes_repetitions,
             environment.leaders,
-            (lambda: cluster.known_members) if cluster.changes_members else None,
-            has_standbys=cluster.leader_role is not None,
+            self._serving_members if cluster.changes_members or promotions else None,
+            has_standbys=cluster.leader_role is not None and not getattr(cluster, "routers", ()),
             delays_retries=not spec.require,
             functions_without_request_id=cluster.functions_without_request_id if spec.clients.resend else (),
             recognizes_refusals=spec.recognizes_refusals,
@@ -174,6 +176,7 @@ class Phases:
             has_lock_holders=self.clients.lock_holders is not None,
             services=services_of(cluster),
             may_observe_roles=hasattr(cluster, "observed_statuses"),
+            has_promote_command=promotions is not None,
         )
         self.nemesis = Nemesis(
             spec.nemesis,
@@ -197,6 +200,9 @@ class Phases:
         self._scripts = ScriptSteps(cluster, self.nemesis, history, runtime)
         self._maintenance = Maintenance(spec, environment) if spec.maintenance else nullcontext()
         self._opening = Opening(spec, environment, controls, self.clients, self.nemesis, self._tick, self._must_end)
+
+    def _serving_members(self) -> list[str]:
+        return [replica for replica in self._cluster.known_members if replica in self.serving_replicas]
 
     def _adapt_fault_context(self, context: RunContext) -> RunContext:
         return context
@@ -452,7 +458,9 @@ class Phases:
             self._history.append(condition_event(condition, problem if has_final_reads else None))
 
     def _stay_quiet(self) -> None:
-        if seconds := self._workload.quiet_seconds:
+        # No entry of `accept` covers a last read, so the accepted lag must be over by then.
+        lag_seconds = max((entry.stale_seconds or 0 for entry in self._spec.accept), default=0)
+        if seconds := max(self._workload.quiet_seconds, min(lag_seconds, self._spec.recovery_seconds)):
             show_phase(self._progress, "quiet period")
             self._runtime.wait(seconds, None, self._tick)
 
@@ -466,7 +474,7 @@ class Phases:
         if self._spec.patient_final_reads:
             show = partial(show_phase, self._progress)
             reads = (
-                partial(VerifiedFinalReads, unhealed=self._unhealed, known=self._known_damage)
+                partial(VerifiedFinalReads, unhealed=self._unhealed, known=self._known_damage, revise=self._revise)
                 if self._verifies_recovery
                 else PatientFinalReads
             )

@@ -15,7 +15,6 @@ from functools import cache
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import services_of
-from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.disks.points import WatchedPoints
 from rashomon.harness.crash_points import ANY, HeldCall, is_selected
 from rashomon.harness.engine.clients import Clients
@@ -88,11 +87,7 @@ class PointStream(TriggeredStream):
         if self._order.seen or self._other_points:
             coverage = PointCoverage.of(map(redact, self._order.seen), self._used, map(redact, self._other_points))
             self._history.append(coverage.as_event())
-        if not self._injected:
-            # Other faults often serve only to reach the point, so they do not make the run valid.
-            self._history.append({**never_triggered(self._why_never(problem)), "is_essential": True})
-        elif problem:
-            self._history.note(f"{self._faults} can no longer be triggered: {problem}")
+        self._note_end(problem)
 
     def _use_points(self, nemesis: Nemesis, points: WatchedPoints) -> Task[None]:
         began = self._now()

@@ -19,6 +19,7 @@ from rashomon.harness.engine.assertions import check_assertions, fails_now
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.runtime import History, TaskRuntime, Tick
 from rashomon.harness.errors import RunFailed
+from rashomon.harness.history.faults import find_injections
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.assertion import Assertion, place_of
 from rashomon.harness.systems.system import System
@@ -61,6 +62,12 @@ class ScriptSteps:
                 f"script #{number} left the cluster in an unknown state: {problem}; fix the fault's scripts"
             )
         self._is_healed = True
+        if (promotions := getattr(self._cluster, "promotions", None)) and promotions.has_failed:
+            self._wait(tick)
+            details = (
+                fault.detail for fault in find_injections(self._history.recorded()) if fault.acted_as != fault.fault
+            )
+            self._problem = ["the promotion has failed", *filter(None, details)][-1]
         return self._finish("the recovery was not tested", tick)
 
     def wait_until_ready(self, tick: Tick) -> bool:

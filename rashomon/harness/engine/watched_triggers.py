@@ -152,6 +152,16 @@ class TriggeredStream:
     def _faults(self) -> str:
         return " or ".join(choice.fault for choice in self._stream.choices)
 
+    def _why_never(self, problem: str | None) -> str:
+        raise NotImplementedError
+
+    def _note_end(self, problem: str | None) -> None:
+        if not self._injected:
+            # Other faults often serve only to reach the event, so they do not make the run valid.
+            self._history.append({**never_triggered(self._why_never(problem)), "is_essential": True})
+        elif problem:
+            self._history.note(f"{self._faults} can no longer be triggered: {problem}")
+
 
 class _WatchingStream(TriggeredStream):
     """The faults of a stream whose trigger has `log` or `file`."""
@@ -181,10 +191,7 @@ class _WatchingStream(TriggeredStream):
                 delay_seconds = self._trigger.cooldown_seconds
         except (ClusterError, OSError) as error:
             problem = str(error)
-        if not self._injected:
-            self._history.append({**never_triggered(self._why_never(problem)), "is_essential": True})
-        elif problem:
-            self._history.note(f"{self._faults} can no longer be triggered: {problem}")
+        self._note_end(problem)
 
     def _watch(self, replica: str) -> LogWatch | DirectoryWatch:
         host = self._cluster.host

@@ -118,6 +118,17 @@ class RecordedInjection:
         surveyed = self.crash_files.by_replica.get(replica) if self.crash_files else None
         return {file.name for file in surveyed.files if file.is_log} if surveyed else set()
 
+    def setup_files(self, replica: str) -> list[str]:
+        """Return the files from before the first request in which a replica has lost bytes, except its logs of messages."""
+        rows = (row for row in self.measurements if row.get("replica") == replica and row.get("is_from_setup"))
+        return sorted({str(row.get("file")) for row in rows} - self.message_logs(replica))
+
+    def direct_files(self, replica: str) -> list[str]:
+        """Return the files in which a replica has lost writes with `O_DIRECT`."""
+        return [
+            str(row.get("file")) for row in self.measurements if row.get("replica") == replica and "is_direct" in row
+        ]
+
     def partial_files(self, replica: str) -> dict[str, PartialFile]:
         """Return the files that a power loss left partly written, other than logs of messages."""
         return {

@@ -66,6 +66,14 @@ def open_process(pid: int) -> int:
     return _call(Syscall.PIDFD_OPEN, pid)
 
 
+def memory_file() -> int:
+    """Return a descriptor for a new file in memory; see memfd_create(2). Some builds of Python lack `os.memfd_create`."""
+    descriptor: int = libc().memfd_create(b"rashomon", MFD_CLOEXEC)
+    if descriptor < 0:
+        raise last_error("memfd_create")
+    return descriptor
+
+
 def copy_descriptor(pidfd: int, descriptor: int) -> int:
     """Duplicate another process's descriptor. The copy shares the file's offset and status flags; see pidfd_getfd(2)."""
     return _call(Syscall.PIDFD_GETFD, pidfd, descriptor)

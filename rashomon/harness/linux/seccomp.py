@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from rashomon.harness.linux.x86_64 import AUDIT_ARCH
+from rashomon.harness.linux.native import AUDIT_ARCH
 
 INSTRUCTION_SIZE = 8
 
@@ -82,6 +82,8 @@ def build_notifying_filter(tests_by_call: Mapping[int, Sequence[ArgumentTest]]) 
     program = _instruction(_LOAD_WORD, _ARCHITECTURE) + _unless_equal(AUDIT_ARCH, allow)
     program += _instruction(_LOAD_WORD, _NUMBER)
     for number, tests in tests_by_call.items():
+        if number < 0:  # this processor lacks the call
+            continue
         body = b""
         for test in tests:
             body += _masked_argument(test) + (_unless_equal if test.is_equal else _if_equal)(test.value, allow)

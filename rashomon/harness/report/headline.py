@@ -119,8 +119,8 @@ def read_shown_findings(
     """
     end = last_time([*run.events, *run.statuses])
     faults = find_injections(run.events)
-    views = read_findings(run.results.checks, operations, faults, end)
-    findings = [views[index] for index in numbers or worst_first(run.results)[:_MAX_FINDINGS]]
+    numbers = numbers or worst_first(run.results)[:_MAX_FINDINGS]
+    findings = read_findings(run.results.checks, operations, faults, end, numbers=numbers)
     timeline = Timeline.read(run.statuses, faults, run.events)
     return ShownFindings(findings, timeline, faults, end, run.has_request_steps)
 

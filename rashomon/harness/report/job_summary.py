@@ -45,6 +45,8 @@ class SummarySection(NamedTuple):
     """The name of the case that the section is about. Empty if it concerns all cases."""
     parts: Sequence[SectionPart] = ()
     """The paragraphs that precede `lines`."""
+    is_finding: bool = False
+    """Whether it gets a separate test case in a JUnit file."""
 
 
 @dataclass

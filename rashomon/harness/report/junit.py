@@ -3,6 +3,8 @@
 - A case that is as expected passes.
 - Any other case is an error if its verdict is `unknown`, or if it was interrupted or has no run.
 - The remaining cases are failures. Their text lists the findings.
+
+In a search, each finding is a test case too. It passes if it is expected or accepted.
 """
 
 from __future__ import annotations
@@ -18,12 +20,14 @@ from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.files import locked, write_atomically
 from rashomon.harness.outcome import Tally
+from rashomon.harness.report.job_summary import SummarySection
 from rashomon.harness.report.summary import flow_notes, for_display, limits_sentence, seed_text, silent_sentence
 from rashomon.harness.report.text import name_with_options, plain_text
 from rashomon.harness.run_result import RunResult, describe_unexpected
 
 JUNIT_FILE = "junit.xml"
 _LOCK_SECONDS = 10.0
+_PART_OF = "finding_of"
 # Characters that XML 1.0 (section 2.2) doesn't allow.
 _ILLEGAL = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
@@ -48,11 +52,16 @@ def write_junit_file(directory: Path, name: str, cases: Sequence[Element]) -> Pa
 def update_junit_file(campaign: Path, cases: Iterable[Element], removed: Iterable[Element] = ()) -> Path:
     """Add test cases to the JUnit file in a campaign's directory, remove the entries for `removed`, and return the path.
 
-    A test case replaces the entry for the same case on the same kind of cluster. Other entries are kept, because several
-    commands may each run a part of the campaign.
+    A test case replaces the entry for the same case on the same kind of cluster, and the entries for its findings. Other
+    entries are kept, because several commands may each run a part of the campaign.
     """
     with locked(campaign, _LOCK_SECONDS):
-        newest = {_identity(case): case for case in (*_earlier_cases(campaign), *cases)}
+        cases = list(cases)
+        replaced = set(map(_identity, cases))
+        earlier = (
+            case for case in _earlier_cases(campaign) if (_property(case, _PART_OF), _identity(case)[1]) not in replaced
+        )
+        newest = {_identity(case): case for case in (*earlier, *cases)}
         for case in removed:
             newest.pop(_identity(case), None)
         return write_junit_file(campaign, campaign.name, [*newest.values()])
@@ -125,6 +134,16 @@ def case_of_tally(campaign: str, tally: Tally, command: str, directory: Path, de
     case = _test_case(campaign, f"{command}: {tally.name}", 0.0, {**properties, "folder": directory.name})
     message = f"{tally.verdict} (expected: {tally.expectation}): {tally.reason}"
     return _with_outcome(case, tally, message, "\n".join([tally.reason, *details]))
+
+
+def case_of_finding(whole: Element, finding: SummarySection) -> Element:
+    """Return the test case for one finding of the case `whole`."""
+    name = whole.get("name", "")
+    properties = {key: _property(whole, key) for key in ("cluster", "folder")} | {_PART_OF: name}
+    case = _test_case(whole.get("classname", ""), f"{name}: {finding.title}", 0.0, properties)
+    attributes = {} if finding.as_expected else {"message": valid_xml(finding.title), "type": "violation"}
+    SubElement(case, "failure" if attributes else "system-out", attributes).text = valid_xml("\n".join(finding.lines))
+    return case
 
 
 def _with_outcome(case: Element, tally: Tally, message: str, details: str) -> Element:

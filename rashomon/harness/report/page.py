@@ -210,7 +210,7 @@ def client_advice(result: RunResult, followers: Sequence[str] = ()) -> str:
     system = Path(result.system.name)
     # Times need no advice, and a race does not depend on what a status means.
     findings = [finding for finding in result.findings if finding.checker not in (REQUIREMENTS, FLOWS)]
-    is_user_system = is_description_path(system.name) and system.parent.resolve() != BUILTIN_SYSTEMS_DIRECTORY.resolve()
+    is_user_system = is_description_path(system.name) and system.parent.resolve() != BUILTIN_SYSTEMS_DIRECTORY
     if result.verdict != "violation" or not findings or not is_user_system:
         return ""
     if observed := plain_text(result.statistics(ClientErrors.name).get("question") or ""):

@@ -11,7 +11,6 @@ import json
 import os
 import platform
 import shutil
-import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,6 +19,7 @@ from typing import Any
 from docker.types import Mount
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.placement import describe_unshared, open_engine
@@ -48,14 +48,9 @@ class Runner:
             if engine.is_running(self.name):
                 return
             settings = self._settings(engine)
-            deadline = time.monotonic() + _START_SECONDS
             try:
-                while not engine.start_named(self.name, **settings):
-                    if time.monotonic() > deadline:
-                        raise ClusterError(
-                            f"the container {self.name} does not start: remove it with `docker rm --force`"
-                        )
-                    time.sleep(0.1)
+                if not wait_until(lambda: engine.start_named(self.name, **settings), _START_SECONDS, 0.1):
+                    raise ClusterError(f"the container {self.name} does not start: remove it with `docker rm --force`")
             except ClusterError:
                 for path, source in self.mounts.items():
                     if not engine.sees(source):

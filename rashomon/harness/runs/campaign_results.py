@@ -98,6 +98,8 @@ def _describe_finding(run: RunResult, index: int | None) -> Iterator[str]:
     text = split_finding(finding.checker, finding.anomaly, finding.sentence)
     yield f"{text.label}: {text.headline}"
     yield from (f"  {line}" for line in (*text.details, *render_bars(finding.operations[:_MAX_SHOWN_OPERATIONS])))
+    if finding.scene:
+        yield from finding.scene.as_columns()
     if (hidden := len(finding.operations) - _MAX_SHOWN_OPERATIONS) > 0:
         yield f"  (and {hidden:,} more in the report)"
     yield from filter(None, [finding.cause and f"Cause: {finding.cause}.", run.gone])

@@ -35,10 +35,12 @@ from rashomon.harness.errors import (
     NOTICES,
     RashomonError,
 )
+from rashomon.harness.history.scenes import SCENE_SECONDS, SCENES
 from rashomon.harness.report import make_report
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs import checked_clients
 from rashomon.harness.runs.client_diagnosis import (
+    SINGLE_REPLICA_HINT,
     describe_client_bug,
     describe_misunderstanding,
     describe_refused_writes,
@@ -79,6 +81,10 @@ class ClientVerdict:
     """The directory of the check's run. None if the verdict comes from an earlier check."""
     is_misunderstanding: bool = False
     """Whether the client misunderstands a response of the healthy cluster, so that every run would accuse the system."""
+
+    @property
+    def may_need_peers(self) -> bool:
+        return self.hint == SINGLE_REPLICA_HINT
 
     @property
     def blocks_campaign(self) -> bool:
@@ -285,7 +291,8 @@ def _without_notices() -> Iterator[None]:
 
 
 def _stated_workloads(workload: Named) -> list[Any]:
-    return [{workload.name: stated_options(workload)}]
+    """Generated scenes are left out, because their findings concern the database and not the client."""
+    return [{workload.name: {key: value for key, value in stated_options(workload).items() if key != SCENE_SECONDS}}]
 
 
 def _weaker_checks(workload: Named, cases: Sequence[RunSpec]) -> dict[str, Any]:
@@ -296,7 +303,7 @@ def _weaker_checks(workload: Named, cases: Sequence[RunSpec]) -> dict[str, Any]:
         checks = case.checks
         is_weaker = checks.checkers and Linearizable.name not in checks.checkers
         if is_weaker and case.workload.name == workload.name and case.expect != "unknown":
-            checkers = checkers_of_values(checks.checkers)
+            checkers = [name for name in checkers_of_values(checks.checkers) if name != SCENES]
             return {"checkers": checkers or [Liveness.name], "staleness_limit_ms": checks.staleness_limit_ms}
     return {}
 

@@ -9,7 +9,7 @@ from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS, Liveness
 from rashomon.harness.checkers.text.client_advice import question_of_client
 from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
-from rashomon.harness.history.functions import READING
+from rashomon.harness.history.functions import DELETE, READING
 from rashomon.harness.history.operation_errors import NO_ROLLBACK
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.run_result import RunResult
@@ -20,7 +20,7 @@ from rashomon.harness.workloads import WORKLOADS
 _CANNOT_RUN = (126, 127)
 """The exit codes with which a shell reports that it cannot find or execute a program."""
 
-_SINGLE_REPLICA_HINT = (
+SINGLE_REPLICA_HINT = (
     "This check starts a single replica, with $COUNT = 1 and $REPLICAS = n1. If your replica waits for peers, make its scripts "
     "handle this case: `if [ $COUNT = 1 ]; then exec my-server --single; fi`"
 )
@@ -39,7 +39,7 @@ def describe_misunderstanding(result: RunResult) -> str | None:
 def hint_for_failure(error: RashomonError, case: RunSpec) -> str:
     """Return advice for a check whose run has failed, or ""."""
     may_need_peers = error.exit_code == EXIT_RUN_FAILED and _exit_code_of_replica(error) not in _CANNOT_RUN
-    return _SINGLE_REPLICA_HINT if may_need_peers and not case.probes_client else ""
+    return SINGLE_REPLICA_HINT if may_need_peers and not case.probes_client else ""
 
 
 def _exit_code_of_replica(error: BaseException) -> int | None:
@@ -70,10 +70,9 @@ def describe_unusable_operation(result: RunResult, has_followers: bool = False) 
 
 def describe_refused_writes(result: RunResult) -> str | None:
     """Return the response to the writes if none has succeeded, not even while the run waited for the cluster to form."""
-    # A transaction may only read. If one has written, the run has recorded its formation.
-    has_written = any(
-        counts.ok for f, counts in result.operations.by_function.items() if f not in (*READING, TRANSACTION)
-    )
+    # These can succeed without storing anything. If one has stored a value, the run has recorded its formation.
+    may_not_write = (*READING, TRANSACTION, DELETE, "cas")
+    has_written = any(counts.ok for f, counts in result.operations.by_function.items() if f not in may_not_write)
     error = next((error for error in result.client_errors if error.f not in READING), None)
     if error is None or has_written or result.seconds.formation is not None:
         return None
@@ -101,7 +100,7 @@ def hint_for_result(result: RunResult, case: RunSpec) -> str | None:
     error = _error_of_unusable_operation(result) or next(iter(errors), None)
     if error is None or error.is_mistake or error.typical.process_ended:
         return None
-    lacks_peers = _SLOW_START_HINT if case.probes_client else _SINGLE_REPLICA_HINT
+    lacks_peers = _SLOW_START_HINT if case.probes_client else SINGLE_REPLICA_HINT
     if case.probes_client and any(
         other.typical.is_timeout and not other.while_connecting for other in result.client_errors
     ):

@@ -25,10 +25,12 @@ from rashomon.harness.checkers.run.invariants import BROKEN_INVARIANT, INVARIANT
 from rashomon.harness.checkers.run.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
+from rashomon.harness.clusters.failed_starts import program_logs
 from rashomon.harness.clusters.machine_usage import free_memory
 from rashomon.harness.clusters.networks.outside import describe_unobserved
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.rescued_logs import rescuing_logs_to
+from rashomon.harness.diagnosis.acceptance.run import reviser_of_final_reads
 from rashomon.harness.diagnosis.log_summary import describe_stall_from_logs
 from rashomon.harness.engine.idle_time import PhasesWithoutIdleTime
 from rashomon.harness.engine.monitor import (
@@ -54,13 +56,15 @@ from rashomon.harness.extensions import (
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.events import Event, HistoryWriter, harness_event
 from rashomon.harness.history.faults import find_injections
+from rashomon.harness.history.scenes import SCENE_SECONDS
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.formation import Formation
 from rashomon.harness.runs.kept_data import keeps_data, save_data
 from rashomon.harness.runs.meaning_probe import find_misunderstanding
 from rashomon.harness.runs.product_version import product_versions
-from rashomon.harness.runs.results import RunRecord
+from rashomon.harness.runs.results import RunRecord, saved_statuses
+from rashomon.harness.runs.scenes import play_scenes
 from rashomon.harness.runs.sent_messages import write_sent_messages
 from rashomon.harness.runs.violation_watch import ViolationDisplay, ViolationWatch
 from rashomon.harness.spec.run import RunSpec
@@ -129,7 +133,7 @@ class RealRun:
         system.expects_clock_faults = is_interactive or skews_clocks
         has_points = bool(spec.nemesis.point_streams)
         has_disk_faults = any(fault_traits(name).intercepts_disk_calls for name in spec.allowed_faults)
-        system.expects_disk_faults = has_disk_faults or has_points
+        system.expects_disk_faults = has_disk_faults or has_points or self._is_traced
         system.interceptions = interceptions_of(spec, system.services(spec.replicas))
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
         cluster = self._create(spec.cluster, spec.replicas, system)
@@ -137,6 +141,8 @@ class RealRun:
             system = cluster.system
         if (disks := cluster.host.real_disks) is not None:
             disks.async_io = AsyncIoLimits.of_faults(spec.allowed_faults, spec.loses_power, has_points)
+            disks.is_setup_synced = spec.synced_setup
+            disks.synced_names = tuple(spec.accepted_files if spec.synced_files is None else spec.synced_files)
             if system.client_interface is not None:
                 disks.restart_archive = self._record.restart_archive
         if system.runs_scripts:
@@ -179,6 +185,8 @@ class RealRun:
         runtime = ThreadRuntime(self.interrupt, partial(cluster.connect, spec.clients.timeout_seconds))
         formation = Formation(spec, cluster, runtime, self._record.elapsed()) if system.client_interface else None
         formed = formation.wait() if formation else None
+        scene_seconds = spec.workload.options.get(SCENE_SECONDS, 0)
+        scene_events = play_scenes(spec, cluster, self.directory, self.interrupt) if scene_seconds else []
         follows_leader = _must_follow_leader(spec, system, cluster)
         leaders = (
             Leaders(cluster, formation.roles.leaders if formation else list)
@@ -228,6 +236,7 @@ class RealRun:
                 order=order,
                 is_enough=is_enough,
                 known_damage=self._known_damage,
+                revise=reviser_of_final_reads(spec, history.recorded, partial(saved_statuses, self.directory)),
                 is_work_done=is_work_done if may_end_points else None,
                 formation_seconds=formation.seconds_for_workload if formation else 0.0,
             ),
@@ -243,7 +252,7 @@ class RealRun:
         try:
             if not self.interrupt.is_set():
                 with self._recording_traffic(cluster, workload, history):
-                    history.start_clock()
+                    _begin_history(history, scene_events)
                     write_times = partial(append_samples, self.directory / "log-times.jsonl")
                     observers.start("log times", sample_log_sizes(cluster, history, write_times))
                     if self._observe is not None:
@@ -272,7 +281,7 @@ class RealRun:
             first, last = phases.clients.outcomes.first_ok_at, phases.clients.outcomes.last_return_at
             self._record.last_operation = None if last is None else setup + last / 1e9
             first_operation = None if first is None else round(setup + first / 1e9, 3)
-            self._record.seconds.update(formation=formed, setup=round(setup - (formed or 0), 3))
+            self._record.seconds.update(formation=formed, setup=round(max(0, setup - (formed or 0) - scene_seconds), 3))
             self._record.seconds.update(phases.seconds, first_operation=first_operation)
 
     def _ask_for_versions(self, cluster: RealCluster, system: System) -> None:
@@ -313,7 +322,10 @@ class RealRun:
         errors = list(cluster.host.own_errors)
         if system.expects_disk_faults:
             errors.append(INTERRUPTED_CALL)
-        if problem := describe_own_error(self.directory / "logs", errors):
+        problem = describe_own_error(self.directory / "logs", errors)
+        if not problem and system.expects_disk_faults:
+            problem = _interruption_in_log_files(cluster)
+        if problem:
             history.append(condition_event(CALLS_WORKED, problem))
 
     def _record_outside_uses(self, cluster: RealCluster, history: HistoryWriter) -> None:
@@ -420,6 +432,12 @@ class RealRun:
             history.append(harness_event(INVARIANTS_KEPT, kept))
 
 
+def _begin_history(history: HistoryWriter, earlier_events: list[Event]) -> None:
+    history.start_clock()
+    for event in earlier_events:
+        history.append(event)
+
+
 def _must_follow_leader(spec: RunSpec, system: System, cluster: RealCluster) -> bool:
     """Return whether the harness must track the leader for the clients.
 
@@ -428,6 +446,16 @@ def _must_follow_leader(spec: RunSpec, system: System, cluster: RealCluster) -> 
     """
     wants_leader = spec.clients.mode == "leader" and spec.scenario is None
     return wants_leader and not system.redirects_to_leader and cluster.leader_role is not None
+
+
+def _interruption_in_log_files(cluster: RealCluster) -> str | None:
+    """Look for an interrupted call in the logs that local replicas have written in their directories."""
+    with suppress(ClusterError, OSError):  # the files are in containers, or are being removed
+        for replica in cluster.replicas:
+            for _, text in program_logs(cluster.host.paths(replica)[1]):
+                if match := INTERRUPTED_CALL.pattern.search(text):
+                    return INTERRUPTED_CALL.describe(replica, match)
+    return None
 
 
 def _free_bytes(cluster: RealCluster) -> float:

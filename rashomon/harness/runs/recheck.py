@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
@@ -15,12 +16,15 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.conditions import Circumstances, Conditions, decide
 from rashomon.harness.checkers.run.stored_outcome import reject_shortened_history, stored_circumstances
+from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
+from rashomon.harness.diagnosis.acceptance.run import RunAcceptance
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.earlier_formats import translate_event
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.validate import validate
 from rashomon.harness.runs.replay import read_spec_of_any_format, verify_custom_code
+from rashomon.harness.runs.results import saved_statuses
 from rashomon.harness.spec.run import FORMAT, RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import Workload
@@ -69,7 +73,10 @@ def check_run(
     checkers = [linearizable if type(checker) is Linearizable else checker for checker in checkers]
     if consistency is not None:
         checkers = [Consistency(consistency), *(checker for checker in checkers if isinstance(checker, ClientErrors))]
-    results = _with_circumstances(run_checkers(checkers, events, options), stored_circumstances(history.parent))
+    acceptance = RunAcceptance(spec, events, partial(saved_statuses, history.parent))
+    checks = run_checkers(checkers, events, options, acceptance)
+    results = _with_circumstances(checks, stored_circumstances(history.parent))
+    results += [CheckResult("accept", "valid", sentence) for sentence in summarize_accepted(acceptance.accepted())]
     if missing:
         results[0].statistics["warning"] = (
             f"run.yaml has format {format} and lacks {', '.join(missing)}: defaults were used"

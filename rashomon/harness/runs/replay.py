@@ -241,7 +241,7 @@ def verify_custom_code(spec: RunSpec, directory: Path, names: Iterable[str], tru
         if location is None or trust:
             continue  # if the file is missing, the later import reports that
         path, sha256 = location
-        if source.copied_file is not None and source.copied_file.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve():
+        if source.copied_file is not None and source.copied_file.parent == BUILTIN_SYSTEMS_DIRECTORY:
             continue  # a built-in description is part of Rashomon, and may change with its version
         if (
             recorded is None

@@ -10,7 +10,7 @@ import time
 from array import array
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from importlib.metadata import PackageNotFoundError, version
 from operator import itemgetter
@@ -21,6 +21,7 @@ from rashomon.harness.campaign.checks import check_options, checker_names
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of
 from rashomon.harness.campaign.unsent_operations import describe_unsent_operations
 from rashomon.harness.checkers.checker import run_checker
+from rashomon.harness.checkers.diagnosis import AcceptedDamage
 from rashomon.harness.checkers.result import CheckResult, distinct_findings
 from rashomon.harness.checkers.run.availability import Availability
 from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, UNDECLARED_MODEL, Circumstances, decide
@@ -29,6 +30,7 @@ from rashomon.harness.checkers.run.liveness import Liveness
 from rashomon.harness.checkers.run.operation_evidence import has_declarations
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.clusters.recording import RecordedTraffic
+from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
 from rashomon.harness.diagnosis.log_summary import new_warnings
 from rashomon.harness.errors import RunFailed
@@ -83,6 +85,7 @@ class RunRecord:
     kept: SurvivingWrite | None = None
     """The replicas that preserved a write after a fault hit the replica that acknowledged it. None unless this was proved."""
     checks: list[CheckResult] = field(default_factory=list)
+    accepted: list[AcceptedDamage] = field(default_factory=list)
     availability: dict[str, Any] = field(default_factory=dict)
     """The statistics of the `availability` checker, if the case does not list it. Every run reports its failover time."""
     audit: list[str] = field(default_factory=list)
@@ -147,8 +150,7 @@ class RunRecord:
         if self.missed_stale_reads:
             self.caveats.append(describe_missed_chance(spec))
         if has_guarantees(spec):
-            file = self.directory / "statuses.jsonl"
-            statuses = SavedHistory(file) if file.exists() else ()
+            statuses = saved_statuses(self.directory)
             self.guarantee_evidence = GuaranteeEvidence(
                 spec, history, self.injections, self.missed_stale_reads, statuses
             )
@@ -193,7 +195,7 @@ class RunRecord:
             failover=self._failover(availability),
             reason=reason,
             rests_on=self.evidence_summary if verdict == "valid" else None,
-            caveats=self.caveats if verdict != "violation" else [],
+            caveats=[*summarize_accepted(self.accepted), *(self.caveats if verdict != "violation" else ())],
             missed_stale_reads=self.missed_stale_reads,
             headline=self.headline,
             headline_detail=self.headline_detail,
@@ -224,6 +226,7 @@ class RunRecord:
             injections=self.injections,
             client_bug=self.client_bug,
             unmet=unmet,
+            accepted=self.accepted,
             guarantees=self._guarantees(circumstances),
             counts=self.guarantee_evidence.counts if self.guarantee_evidence else None,
         )
@@ -243,7 +246,8 @@ class RunRecord:
     def _guarantees(self, circumstances: Circumstances) -> RunGuarantees | None:
         if self.guarantee_evidence is None or circumstances.distrust or not self.checks:
             return None
-        return self.guarantee_evidence.summarize(self.checks, is_sound=not (self.interrupted or self.client_bug))
+        summary = self.guarantee_evidence.summarize(self.checks, is_sound=not (self.interrupted or self.client_bug))
+        return replace(summary, accepted=self.accepted)
 
     def _summarize_evidence(
         self, successes: Sequence[int], non_client_events: Sequence[Event], leader_role: str | None
@@ -258,6 +262,10 @@ class RunRecord:
         system = system_of(spec)
         unsent = describe_unsent_operations(spec, system, self.operations.by_function)
         return summarize_evidence(successes, non_client_events, leader_role, tried, unsent=unsent)
+
+
+def saved_statuses(directory: Path) -> list[Event]:
+    return list(SavedHistory(path)) if (path := directory / "statuses.jsonl").exists() else []
 
 
 def count_faults(injections: Iterable[RecordedInjection]) -> FaultCounts:

@@ -29,6 +29,7 @@ from contextlib import ExitStack, contextmanager
 from contextvars import copy_context
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -36,6 +37,7 @@ from pydantic import ValidationError
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.diagnosis.acceptance.run import RunAcceptance
 from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.diagnosis.explanation.findings import explain_findings, explain_with_recording
@@ -47,7 +49,7 @@ from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.files import locked
-from rashomon.harness.history.events import HistoryWriter, SavedHistory
+from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.history.validate import validate
 from rashomon.harness.report.narration.details import narrate_proof
 from rashomon.harness.report.trace_file import stream_steps
@@ -56,10 +58,12 @@ from rashomon.harness.runs.directories import make_run_directory, save_system
 from rashomon.harness.runs.harness_log import logging_to
 from rashomon.harness.runs.kept_data import keep_data_if_failed
 from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
-from rashomon.harness.runs.results import RunRecord, write_results
+from rashomon.harness.runs.results import RunRecord, saved_statuses, write_results
 from rashomon.harness.runs.simulated_steps import Simulate, SimulatedSteps, simulated_steps
 from rashomon.harness.runs.statements import add_statements
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import system_of
+from rashomon.harness.systems.routers import routers_of
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.workload import Workload
 from rashomon.harness.yaml_document import explain
@@ -170,6 +174,7 @@ class _Run:
         self._make_phases = make_phases
         self._record = record
         self._history: HistoryWriter | None = None
+        self._acceptance: RunAcceptance | None = None
 
     def execute(self) -> None:
         _log.info("case %s, seed %d, directory %s", self.spec.case, self.spec.seed, self.directory)
@@ -262,7 +267,9 @@ class _Run:
         options = replace(options, limits=limits)
         record.audit = record.audit or validate(history)
         if history and not record.audit:
-            record.checks = with_facts(run_checkers(checkers, history, options))
+            self._acceptance = RunAcceptance(self.spec, history, partial(saved_statuses, self.directory))
+            record.checks = with_facts(run_checkers(checkers, history, options, self._acceptance))
+            record.accepted = self._acceptance.accepted()
             add_statements(self.spec, record.checks)
         record.seconds["check"] = round(time.monotonic() - began, 3)
 
@@ -291,7 +298,7 @@ class _Run:
         record, spec = self._record, self.spec
         try:
             history = record.saved_history()
-            statuses = list(SavedHistory(path)) if (path := self.directory / "statuses.jsonl").exists() else []
+            statuses = saved_statuses(self.directory)
             evidence = RunEvidence.of(spec, history, record.injections, statuses)
             if spec.cluster_kind.runs_programs:
                 record.checks = explain_findings(record.checks, history, stream_steps(self.directory), narrate_proof)
@@ -300,11 +307,14 @@ class _Run:
                 record.checks = explain_failed_starts(record.checks, record.injections, history)
             if record.recording or record.why_not_recorded:
                 is_plain = spec.system.name in PROTOCOLS.paths
+                routers = routers_of(system_of(spec), spec)
                 cluster = RecordedCluster(
-                    record.recording, record.why_not_recorded, statuses, spec.part_by_replica, is_plain
+                    record.recording, record.why_not_recorded, statuses, spec.part_by_replica, is_plain, routers
                 )
                 record.checks = explain_with_recording(record.checks, history, cluster)
             record.checks = diagnose(record.checks, evidence)
+            if self._acceptance:
+                record.checks = self._acceptance.with_behaviors(record.checks)
             if spec.absent_without_faults:
                 record.checks = name_confirmed_step(spec, record.checks, history)
             record.checks = with_crash_evidence(

@@ -48,8 +48,10 @@ class ViolationWatch:
         self._announce = None if spec.require else announce  # the checks would delay the operations that are measured
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._watch, name="violation watch", daemon=True)
-        # A run with steps is short, and records a step only after healing its fault.
-        if (spec.until_violation or self._announce) and not spec.has_request_steps and self._checkers():
+        # A run with steps is short, and records a step only after healing its fault. Only the final reads show whether a
+        # missed write is an accepted loss.
+        is_early = not (spec.has_request_steps or spec.accepts_misses)
+        if (spec.until_violation or self._announce) and is_early and self._checkers():
             self._thread.start()
 
     @property

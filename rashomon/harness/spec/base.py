@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
-from pydantic import BaseModel, ConfigDict, SerializerFunctionWrapHandler, model_serializer
+from pydantic import BaseModel, ConfigDict, Field, SerializerFunctionWrapHandler, model_serializer
 
 
 class Spec(BaseModel):
@@ -29,3 +29,26 @@ class ExtensibleSpec(Spec):
             if getattr(self, name) == type(self).model_fields[name].get_default(call_default_factory=True):
                 fields.pop(name, None)
         return fields
+
+
+class Named(Spec):
+    """The name of a system or workload together with its options, such as `{name: register, options:
+    {processes_per_key: 3}}`.
+    """
+
+    name: str = Field(description="The registered name, or `package.module:Class` for your class.")
+    options: dict[str, Any] = Field(default_factory=dict, description="The value of each option.")
+    stated: list[str] = Field(
+        default_factory=list,
+        description="The names of the options that the campaign sets explicitly. Exploring and shrinking never change these "
+        "options, even if the campaign sets them to their default values.",
+    )
+
+    @property
+    def stated_values(self) -> dict[str, Any]:
+        return {name: self.options[name] for name in self.stated if name in self.options}
+
+    def __str__(self) -> str:
+        if not self.options:
+            return self.name
+        return f"{self.name}({', '.join(f'{name}={value}' for name, value in self.options.items())})"

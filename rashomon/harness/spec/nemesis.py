@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from rashomon.harness.spec.base import Spec
+from rashomon.harness.spec.base import Named, Spec
 from rashomon.harness.spec.trigger import Trigger
 
 
@@ -31,6 +31,10 @@ class FaultChoice(Spec):
         le=1e6,
         description="How often this fault is chosen from a `mix`, relative to the weights of the other faults in the mix.",
     )
+
+    @property
+    def named(self) -> Named:
+        return Named(name=self.fault, options=self.options, stated=self.stated)
 
 
 class FaultStream(Spec):

@@ -17,7 +17,9 @@ from rashomon.faults.cluster_kinds import ClusterKind
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import hash_command, source_of
+from rashomon.harness.spec.accept import AcceptEntry, FilePattern
 from rashomon.harness.spec.base import ExtensibleSpec as ExtensibleSpec
+from rashomon.harness.spec.base import Named as Named
 from rashomon.harness.spec.base import Spec as Spec
 from rashomon.harness.spec.clients import ClientsSpec as ClientsSpec
 from rashomon.harness.spec.explore import ExploreSpec as ExploreSpec
@@ -39,30 +41,12 @@ from rashomon.node.protocol import SERVER, SPARE
 
 FORMAT = 2
 """The format version of a run's files, as stored in `run.yaml`. A `run.yaml` without a version has format 1."""
+ConsistencyModel = Literal["linearizable", "sequential", "causal", "eventual"]
 MAX_REPLICAS = 25
 MAX_PROGRAM_REPLICAS = 100
 """The maximum number of replicas that are programs, which need no ports or proxies."""
 
 ReplicaName = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,39}$")]
-
-
-class Named(Spec):
-    """The name of a system or workload together with its options, such as `{name: register, options:
-    {processes_per_key: 3}}`.
-    """
-
-    name: str = Field(description="The registered name, or `package.module:Class` for your class.")
-    options: dict[str, Any] = Field(default_factory=dict, description="The value of each option.")
-    stated: list[str] = Field(
-        default_factory=list,
-        description="The names of the options that the campaign sets explicitly. Exploring and shrinking never change these "
-        "options, even if the campaign sets them to their default values.",
-    )
-
-    def __str__(self) -> str:
-        if not self.options:
-            return self.name
-        return f"{self.name}({', '.join(f'{name}={value}' for name, value in self.options.items())})"
 
 
 class SystemSpec(Named):
@@ -160,6 +144,7 @@ class RunSpec(ExtensibleSpec):
         "expected_anomalies",
         "tolerated_anomalies",
         "absent_without_faults",
+        "accept",
         "require",
         "interactive",
         "failover_plan",
@@ -172,6 +157,10 @@ class RunSpec(ExtensibleSpec):
         "probes_client",
         "distinctive_values",
         "maintenance",
+        "consistency",
+        "levels",
+        "synced_setup",
+        "synced_files",
     )
 
     campaign: str = Field(description="The name of the campaign that the run belongs to.")
@@ -234,6 +223,23 @@ class RunSpec(ExtensibleSpec):
         description="The `maintenance` tasks of the system description to perform: `true` for all, or a list of names. Until "
         "the faults are healed, about one task per second starts on a random replica. Not available in virtual time. "
         "Without this key, `rashomon explore` has maintenance in some of its runs.",
+    )
+    consistency: ConsistencyModel | None = Field(
+        default=None, description="Replaces the `consistency` of the system description."
+    )
+    levels: dict[str, str] = Field(
+        default_factory=dict,
+        description="Replaces entries of the system description's `levels`, as in `{serializable: snapshot-isolation}`.",
+    )
+    synced_setup: bool = Field(
+        default=False,
+        description="Whether everything that was written before the first request counts as synced, as if the "
+        "cluster had been set up long ago. Not available in virtual time.",
+    )
+    synced_files: list[FilePattern] | None = Field(
+        default=None,
+        description="The names of files that a power loss of real replicas spares. By default, these are the files of the "
+        "failed starts under `accept`.",
     )
     recovery_seconds: float = Field(
         default=60.0,
@@ -355,6 +361,11 @@ class RunSpec(ExtensibleSpec):
         default=(),
         description="The anomalies listed under `expect: {tolerate: ...}`. They may occur in addition to an expected anomaly.",
     )
+    accept: list[AcceptEntry] = Field(
+        default_factory=list,
+        description="Known behaviors that are listed but do not fail the run, in addition to those of the system description. "
+        "Each finding prints the entry that accepts it.",
+    )
     absent_without_faults: list[str] = Field(
         default_factory=list,
         description="The anomalies that the same run without any fault did not show. `rashomon explore` saves this key. If "
@@ -408,6 +419,15 @@ class RunSpec(ExtensibleSpec):
     def needs_sync_tracing(self) -> bool:
         """Whether a fault of the run has to know which writes real replicas have synced."""
         return self.loses_power or any(fault_traits(name).needs_sync_tracing for name in self.allowed_faults)
+
+    @property
+    def accepted_files(self) -> list[str]:
+        return [entry.file for entry in self.accept if entry.file]
+
+    @property
+    def accepts_misses(self) -> bool:
+        """Whether `accept` lists lost writes or stale reads."""
+        return any(entry.within_seconds or entry.stale_seconds for entry in self.accept)
 
     @property
     def repeats_finding(self) -> bool:

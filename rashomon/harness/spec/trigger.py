@@ -71,7 +71,7 @@ class _CallEvent(Spec):
         max_length=MAX_CALL_PATTERNS,
         description="Inject a `kill` or `pause` just before a call that changes a file. The value is `any`, the first words "
         "of a crash point, such as `rename` or `sync *.wal`, or a list of such patterns. The matching points take turns. "
-        "Needs a local cluster on Linux on x86-64.",
+        "Needs a local cluster on Linux.",
     )
     postponed: list[_Point] = Field(
         default=[],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from copy import copy
 from typing import Any
 
 from rashomon.harness.database_url import is_database_url
@@ -36,7 +37,15 @@ def make_system(
 
 def system_of(spec: RunSpec) -> System:
     """Return the system of a run, with its options and its state machine, but without its seeded bugs."""
-    return make_system(spec.system.name, spec.system.options, spec.machine)
+    return with_consistency(make_system(spec.system.name, spec.system.options, spec.machine), spec.consistency)
+
+
+def with_consistency(system: System, consistency: str | None) -> System:
+    """Return the system with the `consistency` of a campaign, if the campaign has that key."""
+    if consistency:
+        system = copy(system)
+        system.consistency = consistency
+    return system
 
 
 def _find_class(name: str) -> Any:

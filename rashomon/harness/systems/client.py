@@ -91,6 +91,7 @@ class Connections:
     """One thread's connections to all replicas. Each connection is opened on first use."""
 
     def __init__(self, client: Callable[[], Client], addresses: Mapping[str, str], timeout_seconds: float) -> None:
+        self.is_closed: Callable[[str], bool] = lambda replica: False
         self._client = client
         self._addresses = addresses
         self._timeout_seconds = timeout_seconds
@@ -102,6 +103,10 @@ class Connections:
         The connection is closed after an `info` outcome, because a late response could be attributed to the next
         operation.
         """
+        if self.is_closed(replica):
+            return Outcome.fail(
+                connect_failure(f"the operator keeps the clients from {replica}, because of a promotion")
+            )
         client = self._open.get(replica)
         if client is None:
             client = self._client()

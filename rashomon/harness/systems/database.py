@@ -86,6 +86,8 @@ class DatabaseSystem(ExternalSystem):
     needs_client_check = False
     membership_requirements = ""
 
+    has_links = True
+    """False lets the clients connect directly, which is faster, but rules out faults."""
     _table = ""
     _keeper: TableKeeper | None = None
 
@@ -157,11 +159,11 @@ class DatabaseSystem(ExternalSystem):
 
     @property
     def addresses(self) -> Sequence[str]:
-        return [self._endpoint.address]
+        return [self._endpoint.address if self.has_links else ""]
 
     @property
     def client_options(self) -> Mapping[str, Any]:
-        return {"login": self._endpoint.login, "table": self._table, "has_links": bool(self._endpoint.address)}
+        return {"login": self._endpoint.login, "table": self._table, "has_links": all(self.addresses)}
 
     @property
     def client_variables(self) -> Mapping[str, str]:
@@ -211,14 +213,14 @@ def load_database(name: str) -> type[DatabaseSystem]:
     kind = _KINDS[url.scheme]
     # The value becomes part of a statement, so only the known settings are accepted.
     setting: Any = Annotated[Literal[kind.settings], BeforeValidator(spell_level)]
-    client = ClassClient(BUILTIN_SYSTEMS_DIRECTORY.resolve(), kind.client, None)
+    client = ClassClient(BUILTIN_SYSTEMS_DIRECTORY, kind.client, None)
     client.client_name = f"the client for {short_url(str(url))}"
     client.methods = DatabaseSystem.methods
     members = {
         "client_kind": client,
         "url": url,
         "kind": kind,
-        "path": BUILTIN_SYSTEMS_DIRECTORY.resolve() / kind.client.partition(":")[0],
+        "path": BUILTIN_SYSTEMS_DIRECTORY / kind.client.partition(":")[0],
         "description": Description(client=kind.client, addresses=["n1"], levels={**kind.levels}, ready_seconds=15),
         "Options": create_model("Options", __base__=SystemOptions, isolation=(setting, kind.default_setting)),
     }

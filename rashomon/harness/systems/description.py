@@ -11,11 +11,14 @@ from pydantic import BaseModel, Field, field_validator, model_validator
 
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.history.sql_levels import PRIMARY
+from rashomon.harness.spec.accept import AcceptEntry
+from rashomon.harness.spec.run import ConsistencyModel
 from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.command.description import CommandDescription
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.http.description import HTTP_ARGUMENTS, HttpDescription, Ports
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
+from rashomon.harness.systems.measured import Measured
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
 from rashomon.harness.systems.sql.description import SqlDescription
@@ -28,7 +31,7 @@ _PLACEHOLDER_SCRIPT = re.compile(r"(exec +)?(sleep +[\w.]+|tail +-f +/dev/null)"
 """Matches a script that only waits, such as `exec sleep infinity`."""
 _MODEL_METHODS = ("model_dump", "model_validate")
 """The prefixes that pydantic does not allow in the name of a field."""
-_ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions", "maintenance", "command", "sql")
+_ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions", "maintenance", "promote", "command", "sql")
 _NOT_WITH_START = ("run", "kinds", "setup", "prepare", "assemble", "user")
 _ONLY_WITH_START = ("passwords", "after_each_start", "start_together", "failed_restart")
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
@@ -115,7 +118,8 @@ class Description(DescriptionPart):
     )
     start_together: bool = Field(
         default=False,
-        description="Whether the replicas in `start` that have no step between them start and restart at the same time.",
+        description="Whether the replicas in `start` that have no step between them start at the same time. "
+        "Restarts keep the order of the lines.",
     )
     failed_restart: FailedRestart | None = Field(
         default=None,
@@ -195,6 +199,17 @@ class Description(DescriptionPart):
         description="A shell script for the operator's step after an outage, such as rejoining a member. It runs like "
         "`assemble`, whenever the last active fault has been healed. Not allowed with `addresses`.",
     )
+    promote: str | dict[ReplicaName, str] = Field(
+        default="",
+        description="The operator's shell command that makes a replica the primary, or a command for each replica that may be "
+        "promoted, as in `{n2: pg_ctl promote -D data/2}`. It runs in that replica's directory or container. With `start`, it "
+        "runs like a step, with `$ME` and `$PORT`. The fault `promote` needs this key. Not allowed with `addresses`.",
+    )
+    rejoin: str | dict[ReplicaName, str] = Field(
+        default="",
+        description="The command that makes a running replica follow the new primary, which is `$PRIMARY`, or `$PRIMARY_PORT` "
+        "with `start`. It is written like `promote`. After a promotion, a replica without this command stays down.",
+    )
     assertions: dict[str, Assertion] = Field(
         default={},
         description="Commands by name that must succeed or print a certain output after the recovery. Each is repeated "
@@ -215,6 +230,11 @@ class Description(DescriptionPart):
         default=[],
         description="The faults that `rashomon explore` should try in addition to its defaults, as in "
         "`[clock, restart: {signal: INT}]`. It is ignored if the campaign has `faults`.",
+    )
+    accept: list[AcceptEntry] = Field(
+        default=[],
+        description="Known behaviors that are listed but do not fail a run or a search, as in `[{lost_before: takeover, "
+        "within_seconds: 1.5, reason: Replication is asynchronous.}]`. Each finding prints the entry that accepts it.",
     )
     user: str = Field(
         default="",
@@ -245,15 +265,21 @@ class Description(DescriptionPart):
         description="The replicas that are asked for the leader's name on behalf of each replica, such as Sentinels. The first "
         "response counts. Not allowed with `run` or `kinds`.",
     )
+    routers: list[str] = Field(
+        default=[],
+        description="The replicas that pass requests on to the others, such as a proxy or a pooler: `[n4]`. With `kinds`, "
+        "list their kinds. Clients use only the routers, and faults aim at the replicas behind them. Not allowed with `run`.",
+    )
     without_clients: list[ReplicaName] = Field(
         default=[],
-        description="The replicas that get faults but no clients, such as Sentinels. With `kinds`, use `clients: false`.",
+        description="The replicas that only coordinate, such as Sentinels. They get faults but no clients. With `kinds`, use "
+        "`clients: false`.",
     )
-    consistency: Literal["linearizable", "eventual"] = Field(
+    consistency: ConsistencyModel = Field(
         default="linearizable",
         description="What the system promises for single operations. With `eventual`, stale reads are only measured, while "
-        "lost writes, resurrected keys and replicas that do not catch up are violations. A campaign's `checks.checkers` "
-        "take precedence.",
+        "lost writes, resurrected keys and replicas that do not catch up are violations. `causal` and `sequential` add the "
+        "checker `causal` to that. A campaign's `checks.checkers` take precedence.",
     )
     delivery: Literal["exactly-once", "at-least-once"] = Field(
         default="exactly-once",
@@ -294,8 +320,13 @@ class Description(DescriptionPart):
         gt=0,
         le=3600,
         description="The startup timeout: how many seconds the system may take to become ready. Compose services get 120 "
-        "by default. The limit is four times as long in runs with a simulated power loss, because the replicas then run under "
-        "`strace`.",
+        "by default. The limit is twice as long in runs with a simulated power loss, because their writes are then "
+        "intercepted.",
+    )
+    measured: Measured | None = Field(
+        default=None,
+        description="The times of a start, a restart and a failover, from which `rashomon explore` derives its waits. "
+        "`rashomon init` writes this key. Without it, a search begins by measuring them.",
     )
 
     @property
@@ -352,9 +383,12 @@ class Description(DescriptionPart):
     def problem_of_lists(self, replicas: int) -> str | None:
         """Return a message if a key lists too few replicas, or the wrong ones."""
         names = {f"n{number}" for number in range(1, replicas + 1)}
-        for key in ("role_from", "without_clients"):
-            if unknown := sorted(set(getattr(self, key)) - names):
+        for key in ("role_from", "without_clients", "promote", "rejoin", *(() if self.kinds else ("routers",))):
+            listed = getattr(self, key)
+            if not isinstance(listed, str) and (unknown := sorted(set(listed) - names)):
                 return f"`{key}` lists {unknown[0]}, but the last replica is n{replicas}: remove it"
+        if self.routers and names <= {*self.routers, *self.without_clients}:
+            return "no replica is left to hold the data: remove it from `routers` or `without_clients`"
         if names == set(self.without_clients):
             return "`without_clients` lists all replicas: remove those that serve clients"
         for key, value in self.lists_by_key.items():
@@ -388,16 +422,51 @@ class Description(DescriptionPart):
         return self
 
     @model_validator(mode="after")
+    def _has_usable_routers(self) -> Description:
+        serving_kinds = {name for name, kind in self.kinds.items() if kind.clients}
+        for router in self.routers:
+            if self.run:
+                raise validation_error("with `run`, all replicas are alike: use `kinds`, and list a kind", "routers")
+            if self.kinds and router not in self.kinds:
+                raise validation_error(str(unknown_name("kind", router, self.kinds)), "routers")
+            if not self.kinds and not re.fullmatch(r"n[1-9]\d*", router):
+                raise validation_error(f"{router!r} is not a replica: write its name, such as `n4`", "routers")
+            if router in self.without_clients or (self.kinds and router not in serving_kinds):
+                raise validation_error(f"{router} cannot be both a router and without clients: choose one", "routers")
+        if self.kinds and serving_kinds <= set(self.routers):
+            raise validation_error("no kind is left to hold the data: remove its `clients: false`", "routers")
+        return self
+
+    @model_validator(mode="after")
     def _can_keep_its_promise(self) -> Description:
-        if self.consistency == "eventual" and not self.converges:
+        if self.consistency != "linearizable" and not self.converges:
             raise ValueError(
-                "`consistency: eventual` promises that the replicas converge: remove it, or `converges: false`"
+                f"`consistency: {self.consistency}` promises that the replicas converge: remove it, or `converges: false`"
             )
-        if self.consistency == "eventual" and self.command and self.command.chooses_server:
+        if self.consistency != "linearizable" and self.command and self.command.chooses_server:
             sentence = (
                 "with `chooses_server`, the replicas cannot be compared: give the read one server, or remove this key"
             )
             raise validation_error(sentence, "consistency")
+        return self
+
+    @field_validator("promote", "rejoin", mode="before")
+    @classmethod
+    def _has_commands(cls, stated: Any) -> Any:
+        commands = stated.values() if isinstance(stated, dict) else [stated]
+        if not all(isinstance(command, str) and command.strip() for command in commands):
+            raise validation_error("write one shell command, or one for each replica, as in `{n2: COMMAND}`")
+        return stated
+
+    @model_validator(mode="after")
+    def _can_promote(self) -> Description:
+        for replica in self.promote if isinstance(self.promote, dict) else ():
+            if replica in (*self.routers, *self.without_clients):
+                raise validation_error(f"{replica} holds no data, so it cannot be promoted: name a standby", "promote")
+        if self.promote and self.routers and self.leader_role is None:
+            raise validation_error("behind a router, only its role shows the primary: add `leader_role`", "promote")
+        if self.rejoin and not self.promote:
+            raise validation_error("`rejoin` follows a promotion: add `promote`, or remove this key", "rejoin")
         return self
 
     @property

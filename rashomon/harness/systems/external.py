@@ -39,6 +39,7 @@ from typing import Any, ClassVar, Literal
 from pydantic import BaseModel
 
 from rashomon.faults.cluster import CLIENT, ClusterError
+from rashomon.faults.targets import AUXILIARY, ROUTER
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
@@ -53,17 +54,19 @@ from rashomon.harness.systems.description import Description, files_without_here
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.place import PING_SECONDS, Place, ProgramEnded, Programs, RunClients
 from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
+from rashomon.harness.systems.routers import routers_of
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
 from rashomon.harness.systems.sql.description import ALL_LEVELS
 from rashomon.harness.systems.system import HARNESS, System
 from rashomon.harness.systems.upgrades import missing_program, problem_of_changes
+from rashomon.harness.text import join_names
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SPARE, Outcome
 
 _FIRST_PAGE_SECONDS = 30.0
 """An application may migrate its database during its first request, which a second request must not overlap."""
-BUILTIN_SYSTEMS_DIRECTORY = PACKAGE_DIRECTORY / "systems"
-_TRACING_SLOWDOWN = 4
+BUILTIN_SYSTEMS_DIRECTORY = (PACKAGE_DIRECTORY / "systems").resolve()
+_TRACING_SLOWDOWN = 2
 
 _IDLE = "while sleep 60; do :; done"
 """The shell script that a replica runs while it is not a member of the cluster."""
@@ -82,13 +85,13 @@ class ExternalSystem(System):
     client_class: ClassVar[ClientClass | None]
     """The result of parsing the client's source file, or None if the description has another kind of client."""
 
+    routers: tuple[str, ...] = ()
     socket_path: Path | None = None
     """The Unix socket on which `executables/clients.py` serves the workload's clients. Set when the cluster starts."""
     status_socket_path: Path | None = None
     """The Unix socket of a second client process, which the harness uses for status requests. Faults never affect its
     links.
     """
-    _is_traced = False
     run_name = ""
     """Part of each request ID, so that no run repeats those of another."""
     quoted_lines = 3
@@ -120,14 +123,9 @@ class ExternalSystem(System):
         return self.description.ready_seconds
 
     def enable_sync_tracing(self) -> bool:
-        """Trace the replicas' writes and syncs so that a power loss can be simulated. Call this before the replicas start."""
-        self._is_traced = True
+        self.is_traced = True
         self.ready_seconds = self._untraced_ready_seconds * _TRACING_SLOWDOWN
         return True
-
-    @property
-    def lacks_sync_tracing(self) -> bool:
-        return not self._is_traced
 
     def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
         if self.default_parts and replicas not in (None, len(self.parts)):
@@ -138,6 +136,7 @@ class ExternalSystem(System):
         return "local", count
 
     def with_defaults(self, case: RunSpec) -> RunSpec:
+        case = case.model_copy(update={"accept": [*self.description.accept, *case.accept]})
         if self.description.assertions and case.checks.assertions is None:
             checks = case.checks.model_copy(update={"assertions": list(self.description.assertions)})
             case = case.model_copy(update={"checks": checks})
@@ -151,6 +150,8 @@ class ExternalSystem(System):
             return f"{self.path.name}: {problem}"
         if case.clients.replica in description.without_clients:
             return f"{self.path.name} lists {case.clients.replica} under `without_clients`: send operations to another replica"
+        if (routers := routers_of(self, case)) and case.clients.mode not in ("pinned", *routers):
+            return f"{self.path.name} has `routers`, so clients use only {join_names(routers)}: remove `mode` from `clients`"
         if problem := problem_of_assertions(description.assertions, case, self.path.name, self.services(case.replicas)):
             return problem
         return problem_of_kinds(description.kinds, case, self.path.name) if description.starts_replicas else None
@@ -220,13 +221,22 @@ class ExternalSystem(System):
             update={"prepare": kind.prepare or description.prepare, "user": kind.user or description.user}
         )
 
-    def serves_clients(self, replica: str) -> bool:
+    def is_router(self, replica: str) -> bool:
+        return replica in self.routers or self.parts.get(replica) in self.routers
+
+    def only_coordinates(self, replica: str) -> bool:
         if self.description.kinds:
-            return self._kind_of(replica).clients
-        return replica not in self.description.without_clients
+            return not self._kind_of(replica).clients
+        return replica in self.description.without_clients
+
+    def is_backend(self, replica: str) -> bool:
+        return bool(self.routers) and not (self.is_router(replica) or self.only_coordinates(replica))
+
+    def serves_clients(self, replica: str) -> bool:
+        return not (self.only_coordinates(replica) or self.is_backend(replica))
 
     def required_software(self) -> Sequence[Software]:
-        programs = PROGRAMS_BY_SYSTEM.get(self.path.stem, []) if self._is_builtin else []
+        programs = PROGRAMS_BY_SYSTEM.get(self.path.stem, []) if self.is_builtin else []
         programs = [DOCKER_COMPOSE] if self.description.compose else programs
         # The packages of another interpreter are unknown.
         drivers = drivers_of(self.client_class.path) if self.client_class and not self.description.python else []
@@ -262,12 +272,12 @@ class ExternalSystem(System):
         return {}
 
     @property
-    def _is_builtin(self) -> bool:
-        return self.path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
+    def is_builtin(self) -> bool:
+        return self.path.parent == BUILTIN_SYSTEMS_DIRECTORY
 
     @property
     def has_own_client(self) -> bool:
-        return self.client_class is not None and not self._is_builtin
+        return self.client_class is not None and not self.is_builtin
 
     def command(self, place: Place) -> Sequence[str]:
         return ["sh", "-euc", next(iter(self._kind_of(place.replica).programs.values()))]
@@ -322,7 +332,6 @@ class ExternalSystem(System):
             kind.user,
             "" if is_idle else kind.prepare,
             place.temporary,
-            place.folder.with_name(f"{place.replica}.record") if self._is_traced else None,
         )
 
     @property
@@ -459,11 +468,16 @@ class ExternalSystem(System):
     def _request_status(self, place: Place, timeout_seconds: float) -> dict[str, Any] | None:
         if self.status_socket_path is None:
             return None
-        if self._is_idle(place.replica) or not self.serves_clients(place.replica):
+        may_be_leader = self.leader_role is not None and self.is_backend(place.replica)
+        if self._is_idle(place.replica) or not (self.serves_clients(place.replica) or may_be_leader):
             return {"role": None, "leader": None}
         client = ExternalClient(self.status_socket_path, options=self.client_options)
         try:
             client.open(place.replica, timeout_seconds)
+            if self.is_router(place.replica):
+                if self.leader_role is None:  # otherwise `role` is a request that only the backends know
+                    client.role()
+                return {"role": ROUTER, AUXILIARY: True}
             is_elsewhere = self.description.role_from or self.description.role_port
             reported = self._request_role_elsewhere(place.replica, timeout_seconds) if is_elsewhere else client.role()
             role = self.description.role_of(place.replica, reported)

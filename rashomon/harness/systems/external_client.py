@@ -184,7 +184,7 @@ class ExternalClient(Client):
             raise ConnectionError(ENDED) from error
         return parse_response(line)
 
-    def _send_line(self, message: Mapping[str, Any]) -> None:
+    def _send_line(self, message: object) -> None:
         line = json.dumps(message).encode() + b"\n"
         written = os.write(self._socket.fileno(), line)  # `sendall` would first poll, although the buffer is empty
         if written < len(line):

@@ -97,9 +97,8 @@ def _client_of(description: Description, path: Path, source: ClientClass | None)
         return CommandClient(path, description.command)
     if description.sql is not None:
         has_ended_setup = bool(description.start) and not description.after_each_start
-        return DescribedSqlClient(
-            description.sql, description.leader_role is not None, description.levels, has_ended_setup
-        )
+        has_standbys = description.leader_role is not None and not description.routers
+        return DescribedSqlClient(description.sql, has_standbys, description.levels, has_ended_setup)
     return ClassClient(path.parent, description.client, source)
 
 
@@ -158,7 +157,7 @@ def _options_model(description: Description, document: Document) -> type[SystemO
 @lru_cache(maxsize=64)
 def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     document = _read_document(path)
-    is_builtin = path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
+    is_builtin = path.parent == BUILTIN_SYSTEMS_DIRECTORY
     if not is_builtin:
         learn_description(document.data, path.parent)
     reject_common_errors(document)
@@ -200,6 +199,8 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["assertions"], members["http"] = description.assertions, description.http
     members["runs_scripts"], members["cluster_scripts"] = not description.addresses, description.cluster_scripts
     members["survived_faults"] = parse_survived_faults(description.survives)
+    members["operator_commands"] = {"promote": description.promote, "rejoin": description.rejoin}
+    members["measured"] = description.measured
     members["maintenance"] = description.maintenance
     members["search_options"] = description.search_options
     members["consistency"] = description.consistency
@@ -208,7 +209,9 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["record_name"] = description.record_name
     members["is_embedded"] = description.is_embedded
     members["needs_docker"] = bool(description.compose)
-    if (description.run or description.kinds) and client.runs_in_virtual_time and not description.role_port:
+    members["routers"] = tuple(description.routers)
+    needs_real_time = description.role_port or description.routers or not client.runs_in_virtual_time
+    if (description.run or description.kinds) and not needs_real_time:
         members["clusters"] = ("local", "simulated")
     if client.only_creates:
         members["default_workload"] = "write-once"

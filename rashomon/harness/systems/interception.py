@@ -16,7 +16,7 @@ class Interception(Flag):
     DISK_CALLS = auto()
     """Writes and syncs can fail or be delayed."""
     SYNCS = auto()
-    """Writes and syncs are traced, so that unsynced data can be discarded."""
+    """An undo log is kept, so that unsynced data can be discarded. Needs `DISK_CALLS`."""
     FILES = auto()
     """Files can be damaged while the container is down."""
     POINTS = auto()
@@ -74,7 +74,7 @@ def interception_for(fault: str, options: Mapping[str, Any]) -> Interception:
     for flag, is_needed in (
         (Interception.CLOCKS, traits.skews_clocks),
         (Interception.DISK_CALLS, traits.intercepts_disk_calls),
-        (Interception.SYNCS, traits.needs_sync_tracing or options.get("power")),
+        (Interception.SYNCS | Interception.DISK_CALLS, traits.needs_sync_tracing or options.get("power")),
         (Interception.FILES, traits.damages_files),
     ):
         if is_needed:

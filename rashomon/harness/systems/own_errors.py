@@ -14,11 +14,14 @@ class OwnError(NamedTuple):
     """Matches the ways in which runtimes print the error."""
     explanation: str
 
+    def describe(self, replica: str, match: re.Match[str]) -> str:
+        return f'{replica} logged "{match[0]}", which may have caused what went wrong: {self.explanation}'
+
 
 INTERRUPTED_CALL = OwnError(
     re.compile(r"[Ii]nterrupted system call|\bEINTR\b|\bInterruptedError\b"),
-    "with crash points or disk faults, a signal can fail a call on a file. Turn off the program's timer signals, or install "
-    "their handlers with SA_RESTART",
+    "with crash points, disk faults or power loss, a signal can fail a call on a file. Turn off the program's timer "
+    "signals, or install their handlers with SA_RESTART",
 )
 """A signal can fail an intercepted call until the call server has received it."""
 PRIVATE_FILE_ERRORS = (
@@ -39,8 +42,8 @@ PRIVATE_FILE_ERRORS = (
 def describe_own_error(logs: Path, errors: Sequence[OwnError]) -> str | None:
     """Return why a run can have no findings, if a log in the directory `logs` has one of the errors."""
     for log in sorted(logs.glob("*.log")):
-        for pattern, explanation in errors:
+        for error in errors:
             with suppress(OSError), log.open(encoding="latin-1") as lines:
-                if match := next(filter(None, map(pattern.search, lines)), None):
-                    return f'{log.stem} logged "{match[0]}", which may have caused what went wrong: {explanation}'
+                if match := next(filter(None, map(error.pattern.search, lines)), None):
+                    return error.describe(log.stem, match)
     return None

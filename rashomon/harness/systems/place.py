@@ -81,10 +81,6 @@ class Programs:
     """A shell script that initializes the working directory while it is still empty."""
     temporary: Path | None = None
     """The directory that the programs see as `/tmp`, or None if they have no private `/tmp`."""
-    record: Path | None = None
-    """The directory that stores the trace of the programs' writes and syncs, or None if they are not traced. See
-    `rashomon.harness.clusters.power`.
-    """
     project: Path | None = field(default=None, kw_only=True)
     """For a start line, the directory in which it runs. `folder` then receives its changes to any file, and the line may
     leave a daemon behind.
@@ -93,6 +89,8 @@ class Programs:
     """Whether a read of the standard input waits, as at an unused terminal, instead of finding its end."""
     files: Sequence[int] = field(default=(), kw_only=True)
     """The file descriptors that the programs inherit."""
+    installs_filter: bool = field(default=False, kw_only=True)
+    """Whether the programs need a seccomp listener, so that they cannot run under that of the call server."""
 
 
 class ProgramEnded(ClusterError):

@@ -44,7 +44,10 @@ from rashomon.node.machine import Machine
 from rashomon.node.protocol import SERVER, SPARE, Outcome
 
 EVENTUAL = "eventual"
-"""The `consistency` of a system that may return stale reads."""
+CAUSAL_MODELS = ("sequential", "causal")
+"""The values of `consistency` that are checked as causal. Only very short histories can be checked for the first."""
+WEAK_MODELS = (*CAUSAL_MODELS, EVENTUAL)
+"""The values of `consistency` that allow stale reads."""
 HARNESS = "harness"
 """The name of the harness as a network endpoint. Faults never affect its connections. The workload's clients are called
 `client`.
@@ -86,7 +89,7 @@ class System(ABC):
     roles: tuple[str, ...] = ()
     """The roles that replicas may report in their status. Empty if the roles are unknown."""
     consistency: str = "linearizable"
-    """What the system promises for single operations: `linearizable` or `eventual`. It selects the default checkers."""
+    """What the system promises for single operations: `linearizable` or one of `WEAK_MODELS`. It selects the checkers."""
     workload_defaults: Mapping[str, Any] = {}
     """Other defaults for the options of workloads. Each applies to the workloads that have such an option."""
     can_delete: bool = False
@@ -153,6 +156,8 @@ class System(ABC):
     """Whether clock faults may be injected. The harness sets this before the replicas start."""
     expects_disk_faults: bool = False
     """Whether writes and syncs may have to fail or be delayed. The harness sets this before the replicas start."""
+    is_traced: bool = False
+    """Whether the call server keeps an undo log of the replicas' files; see `enable_sync_tracing`."""
     interceptions: Mapping[str, Interception] = {}
     """For a Compose project, what to intercept in each container. The harness sets this before the containers start."""
     harness_files: ClassVar[tuple[str, ...]] = ()
@@ -160,8 +165,8 @@ class System(ABC):
     records_syncs: ClassVar[bool] = False
     """Whether Rashomon can find out which writes a local replica has synced, which `kill` with `power: true` requires.
 
-    Each replica must either call `rashomon.node.synced.record_syncs` for its data directory at startup, or support
-    tracing of its system calls.
+    Each replica must either call `rashomon.node.synced.record_syncs` for its data directory at startup, or run
+    under the call server.
     """
     is_attached: ClassVar[bool] = False
     """Whether the replicas are already running and are not managed by Rashomon. Faults can then affect only the links
@@ -258,14 +263,8 @@ class System(ABC):
     def enable_sync_tracing(self) -> bool:
         """Prepare for a simulated power loss, before the replicas start.
 
-        Returns True if the replicas' system calls will be traced to find out which writes were synced. Tracing makes
-        restarts slower.
+        Returns True if the call server will keep an undo log of the replicas' files, which slows the replicas down.
         """
-        return False
-
-    @property
-    def lacks_sync_tracing(self) -> bool:
-        """Whether a simulated power loss needs `enable_sync_tracing`, and that method has not been called."""
         return False
 
     def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:

@@ -203,9 +203,10 @@ class ClientContext:
     def present_replicas(self) -> Sequence[str]:
         """The replicas that clients may currently send operations to."""
         roles = self.activity.roles
+        members = self.replicas if self.members is None else self.members()
         if roles is not None and roles.routes_clients:
-            return [replica for replica in self.replicas if replica not in roles.auxiliaries]
-        return self.replicas if self.members is None else self.members()
+            return [replica for replica in members if replica not in roles.auxiliaries] or members
+        return members
 
 
 class OperationKind(NamedTuple):

@@ -18,16 +18,17 @@ from rashomon.node.protocol import Outcome
 _TRUST_SECONDS = 1.0
 """How long a replica still counts as serving after a success, although requests fail. A leader rejects conflicts too."""
 _PROBE_EVERY = 10
+_PROBE_SECONDS = 0.1
 
 
 class ObservedRoles:
     """Thread-safe. A *service* is a replica together with whether the requests are writes."""
 
-    def __init__(self, replicas: Sequence[str], now: Callable[[], float], auxiliaries: set[str]) -> None:
-        """`auxiliaries` are the replicas that have served no client even after a failover. The set is kept up to date."""
+    def __init__(self, replicas: Sequence[str], now: Callable[[], float]) -> None:
         self.routes_clients = False
         self.has_active_fault: Callable[[], bool] = lambda: False
-        self.auxiliaries = auxiliaries
+        self.auxiliaries: set[str] = set()
+        """The replicas that have served no client even after a failover."""
         self._replicas = replicas
         self._now = now
         self._lock = threading.RLock()
@@ -41,6 +42,7 @@ class ObservedRoles:
         """The services whose last request has failed."""
         self._has_reading_follower = False
         self._anchor_by_replica: dict[str, int] = {}
+        self._next_probe_by_service: dict[tuple[str, bool], float] = {}
 
     def record(self, replica: str, is_write: bool, outcome: Outcome) -> None:
         if isinstance(outcome, PresumedOutcome):  # it may be a refusal
@@ -116,15 +118,17 @@ class ObservedRoles:
     def route(self, home: str, client: int, number: int, is_write: bool, is_reader: bool = False) -> str:
         """Return the replica for a client's operation `number`. It is `home`, unless that refuses and another serves.
 
-        Every tenth operation goes home anyway. During a fault, so do all operations of a dedicated reader and of one
-        writer, because the other clients may all be waiting for the old leader.
+        Every tenth operation goes home anyway, but at most ten per second, which is enough to show a change. During a fault,
+        so do all operations of a dedicated reader and of one writer, because the others may all be waiting for the old leader.
         """
         if not (self.routes_clients and self.has_single_leader):
             return home
         if is_write:
             self._anchor_by_replica.setdefault(home, client)
         serving = [replica for replica in self._replicas if self.serves(replica, is_write)]
-        is_probe = (client + number) % _PROBE_EVERY == 0
+        is_due = self._now() >= self._next_probe_by_service.get((home, is_write), 0.0)
+        if is_probe := is_due and (client + number) % _PROBE_EVERY == 0:
+            self._next_probe_by_service[home, is_write] = self._now() + _PROBE_SECONDS
         is_anchored = (is_reader or self._anchor_by_replica.get(home) == client) and self.has_active_fault()
         if home in self.auxiliaries and (serving or not is_probe):
             serving = serving or [replica for replica in self._replicas if replica not in self.auxiliaries]

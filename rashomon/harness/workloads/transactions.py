@@ -41,6 +41,7 @@ from rashomon.faults.randomness import random_share_for, shared_rng_for
 from rashomon.harness.checkers.isolation.durability import find_missing_writes, keys_with_unseen_appends
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.scenes import SCENE_SECONDS, SCENES
 from rashomon.harness.history.sql_levels import SQL_LEVELS, key_at_level, level_of_key
 from rashomon.harness.workloads.workload import (
     FinalOperation,
@@ -312,11 +313,24 @@ class ListAppend(TransactionWorkload):
             "checked on its own. Only for a description with `sql`, where the default follows from the option `isolation`.",
         )
 
+        scene_seconds: float = Field(
+            default=0,
+            ge=0,
+            le=86_400,
+            description="How long to play generated scenes, as `rashomon isolation` does, before the workload and the faults "
+            "begin. Only for a description with `sql`.",
+        )
+
         @model_serializer(mode="wrap")
         def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-            return {name: value for name, value in serialize(self).items() if name != "sql_levels" or value}
+            optional = ("sql_levels", SCENE_SECONDS)
+            return {name: value for name, value in serialize(self).items() if name not in optional or value}
 
     options: Options
+
+    @classmethod
+    def checkers_for(cls, options: Mapping[str, Any]) -> tuple[str, ...]:
+        return (*cls.checkers, SCENES) if options.get(SCENE_SECONDS) else cls.checkers
 
     @property
     def sql_levels(self) -> Sequence[str]:

@@ -21,6 +21,7 @@ from typing import Literal, NamedTuple
 from pebble import ProcessExpired
 
 from rashomon.harness.campaign.expectation import Expectation, anomaly_name
+from rashomon.harness.checkers.diagnosis import AcceptedDamage
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.consistency import ConsistencyTable, TableBuilder
@@ -115,6 +116,10 @@ class CaseResult:
     @cached_property
     def tally(self) -> Tally:
         return Tally(self.spec.case, Expectation.from_spec(self.spec))
+
+    @property
+    def accepted(self) -> list[AcceptedDamage]:
+        return [damage for damage, _ in self._table.accepted.values()]
 
     @cached_property
     def _table(self) -> TableBuilder:

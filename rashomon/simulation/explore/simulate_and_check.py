@@ -11,9 +11,11 @@ from rashomon.harness.campaign.checks import check_options, make_checkers, run_c
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits, Limits
+from rashomon.harness.checkers.diagnosis import AcceptedDamage
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import causes_first
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.diagnosis.acceptance.run import RunAcceptance
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.faults import find_injections
@@ -132,7 +134,7 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
         seconds = time.monotonic() - began
         return ExploredRun(undecided=(str(error),), coverage=coverage, seconds=seconds, settings=settings)
     count_events(coverage, simulated)
-    results = _run_checkers(spec, simulated, None)
+    results, accepted = _run_checkers(spec, simulated, None)
     findings, undecided = _summarize(simulated, results)
     seconds = time.monotonic() - began
     recording = simulated if findings and subject.may_not_repeat else None
@@ -140,7 +142,8 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
     run = ExploredRun(
         findings, undecided, coverage, simulated.virtual_seconds, seconds, anomalies, recording, settings=settings
     )
-    run = replace(run, guarantees=_guarantees(spec, simulated, results, is_sound=not undecided))
+    if guarantees := _guarantees(spec, simulated, results, is_sound=not undecided):
+        run = replace(run, guarantees=replace(guarantees, accepted=accepted))
     for result in results:
         if set_aside := check_set_aside(result):
             return replace(run, shortcoming=result.sentence, set_aside=set_aside)
@@ -166,7 +169,9 @@ def findings_of(
     With `stop_at_violation`, the run ends at the first violation of an invariant.
     """
     try:
-        simulated = simulate(spec, stop_at_violation=stop_at_violation, statuses=False, interrupt=interrupt)
+        simulated = simulate(
+            spec, stop_at_violation=stop_at_violation, statuses=spec.accepts_misses, interrupt=interrupt
+        )
         rule_out_delays(spec, simulated, interrupt)
         findings = check_run(spec, simulated, interrupt)[0]
     except (BadInput, ProgramMistake, RunFailed):
@@ -201,7 +206,7 @@ def check_run(
     spec: RunSpec, simulated: SimulationResult, interrupt: threading.Event | None = None
 ) -> tuple[tuple[RunFinding, ...], tuple[str, ...]]:
     """Return the first finding of each kind, and a sentence for each checker that could not decide."""
-    return _summarize(simulated, _run_checkers(spec, simulated, interrupt))
+    return _summarize(simulated, _run_checkers(spec, simulated, interrupt)[0])
 
 
 def _summarize(
@@ -236,9 +241,13 @@ def _summarize(
     return tuple(findings.values()), tuple(undecided)
 
 
-def _run_checkers(spec: RunSpec, simulated: SimulationResult, interrupt: threading.Event | None) -> list[CheckResult]:
+def _run_checkers(
+    spec: RunSpec, simulated: SimulationResult, interrupt: threading.Event | None
+) -> tuple[list[CheckResult], list[AcceptedDamage]]:
     limits = Limits(spec.checks.time_limit_seconds, spec.checks.memory_limit_mb, jobs=1)
     if interrupt is not None:
         limits = replace(limits, cancelled=interrupt.is_set)
     options = check_options(spec, limits)
-    return run_checkers(make_checkers(spec, without=_MEASUREMENTS), simulated.events, options)
+    acceptance = RunAcceptance(spec, simulated.events, lambda: simulated.statuses)
+    results = run_checkers(make_checkers(spec, without=_MEASUREMENTS), simulated.events, options, acceptance)
+    return results, acceptance.accepted()

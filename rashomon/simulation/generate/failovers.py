@@ -19,7 +19,7 @@ from typing import cast
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
-from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, Named, RunSpec, Trigger, TriggerEvent
+from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec, Trigger, TriggerEvent
 from rashomon.simulation.generate.failover_plans import DISTINCT_VALUES, with_failover_plan
 from rashomon.simulation.generate.option_values import is_free, log_uniform, override_options, run_rng
 from rashomon.simulation.generate.targeted_faults import aimable_outages
@@ -133,14 +133,11 @@ def _disturb_messages(
         if fault_traits(fault.fault).category == "message" and rng.random() < _SHARE_WITH_MESSAGE_FAULT:
             late_ms = min(round(1000 * unit * rng.choice((0.5, 1.5, 3))), 10_000)
             chosen = {"share": rng.choice((0.15, 0.3, 0.5)), "late_ms": late_ms, "within_ms": late_ms}
-            named, model = (
-                Named(name=fault.fault, options=fault.options, stated=fault.stated),
-                FAULTS[fault.fault].Options,
-            )
+            model = FAULTS[fault.fault].Options
             free = {
                 name: value
                 for name, value in chosen.items()
-                if name in model.model_fields and is_free(named, name, model)
+                if name in model.model_fields and is_free(fault.named, name, model)
             }
             choice = FaultChoice(fault=fault.fault, options=fault.options | free, for_seconds=seconds)
             yield FaultStream(choices=[choice], at_seconds=[0.0])

@@ -9,7 +9,7 @@ from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
-from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, Named, NemesisSpec
+from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, NemesisSpec
 from rashomon.simulation.generate.option_values import log_uniform, randomize_options, run_rng
 from rashomon.simulation.generate.targeted_faults import (
     FaultSpace,
@@ -92,11 +92,10 @@ def _begin_later(isolation: FaultStream) -> FaultStream:
 
 def _randomize_fault(fault: FaultChoice, context: RunContext, rng: random.Random) -> FaultChoice | None:
     """Choose a random duration, weight and options for a fault. Return None if ten attempts give no supported options."""
-    named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
     for_seconds = round(log_uniform(rng, *_FAULT_SECONDS), 2)
     for _ in range(10):
         options = randomize_options(
-            named, FAULTS[fault.fault].Options, fault_traits(fault.fault).option_values, rng
+            fault.named, FAULTS[fault.fault].Options, fault_traits(fault.fault).option_values, rng
         ).options
         if fault_problem(fault.fault, options, context) is None:
             weight = rng.choice((1.0, 1.0, 4.0))

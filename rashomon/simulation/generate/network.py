@@ -128,8 +128,7 @@ def _minorities(fault: FaultChoice) -> Sequence[str]:
     isolation, model = fault_traits(fault.fault).isolation, FAULTS[fault.fault].Options
     if isolation is None:
         return ()
-    named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
-    fixed = {option: value for option, value in fault.options.items() if not is_free(named, option, model)}
+    fixed = {option: value for option, value in fault.options.items() if not is_free(fault.named, option, model)}
     return isolation.minority_states(fixed)
 
 

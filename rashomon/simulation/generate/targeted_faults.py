@@ -21,7 +21,7 @@ from dataclasses import dataclass
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_problem, fault_traits
-from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, Named
+from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream
 from rashomon.simulation.generate.option_values import (
     is_free,
     log_uniform,
@@ -228,9 +228,9 @@ def _find_kill(faults: Sequence[FaultChoice]) -> FaultChoice | None:
 
 def _has_free_target(fault: FaultChoice) -> bool:
     """Return whether the campaign sets neither the target of the fault nor the shape of a partition."""
-    named, model = Named(name=fault.fault, options=fault.options, stated=fault.stated), FAULTS[fault.fault].Options
+    model = FAULTS[fault.fault].Options
     options = fault_traits(fault.fault).placement_options
-    return all(option in model.model_fields and is_free(named, option, model) for option in options)
+    return all(option in model.model_fields and is_free(fault.named, option, model) for option in options)
 
 
 def without_fault(stream: FaultStream, *faults: str) -> FaultStream | None:

@@ -18,7 +18,7 @@ from typing import Literal, cast
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_traits
-from rashomon.harness.spec.run import FaultChoice, FaultStream, Named, Trigger, TriggerEvent
+from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger, TriggerEvent
 from rashomon.node.protocols import protocol_traits
 from rashomon.simulation.generate.option_values import log_uniform, randomize_options
 
@@ -175,8 +175,8 @@ def _at_named_event(fault: FaultChoice, event: str, rng: random.Random, after_re
 
 def _aimed(fault: FaultChoice, rng: random.Random, target: str = "one") -> FaultChoice:
     """Choose options with which the fault hits one replica. A trigger may later replace the target."""
-    named, traits = Named(name=fault.fault, options=fault.options, stated=fault.stated), fault_traits(fault.fault)
-    options = randomize_options(named, FAULTS[fault.fault].Options, traits.option_values, rng).options
+    traits = fault_traits(fault.fault)
+    options = randomize_options(fault.named, FAULTS[fault.fault].Options, traits.option_values, rng).options
     placement = {} if traits.isolation is None else traits.isolation.for_trigger(fault.options, rng)
     return FaultChoice(fault=fault.fault, options={**options, "target": target, **placement})
 

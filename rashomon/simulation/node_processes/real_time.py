@@ -11,8 +11,8 @@ from contextlib import suppress
 from functools import partial
 from typing import IO
 
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.process_ids import find_marked, is_stopped, kill
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.simulation.node_processes.process import Launch, NodeProcess, OnOutput
 
 _READ_BYTES = 65_536  # the default capacity of a pipe on Linux

@@ -49,11 +49,6 @@ class EventLoop:
         self._number += 1
         heapq.heappush(self._heap, (self.now + delay_ns, self._number, event, arguments))
 
-    @property
-    def next_event_ns(self) -> int | None:
-        """The time of the next event; None if no event is scheduled."""
-        return self._heap[0][0] if self._heap else None
-
     def stop(self) -> None:
         """End the run: no further event happens."""
         self.stopped = True

@@ -475,19 +475,6 @@ class SimulatedReplica:
 
     # ---- turns
 
-    @property
-    def is_syncing(self) -> bool:
-        return self._syncing
-
-    def run_handler(self, handler: Callable[[], object]) -> None:
-        """Run `handler` as if it were a protocol handler, to force a step of a scenario. The replica must be up and not
-        syncing.
-        """
-        assert self.state == "up" and not self._syncing
-        self._turn_began = self.elapsed_seconds()
-        handler()
-        self._end_turn()
-
     def _take_turn(self) -> None:
         """Handle the expired timers and the queued messages. An exception in a handler crashes the replica."""
         protocol, mailbox = self.protocol, self._mailbox

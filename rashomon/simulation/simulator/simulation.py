@@ -13,6 +13,7 @@ from pathlib import Path
 
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.clusters.recording import RecordedTraffic
+from rashomon.harness.diagnosis.acceptance.run import reviser_of_final_reads
 from rashomon.harness.engine.monitor import Leaders, Sample, monitor_replicas
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
@@ -132,11 +133,12 @@ class Simulation(ABC):
             cluster, history, self.samples.extend if controls.statuses else None, controls.sample_seconds, leaders
         )
         self.workload = make_workload(spec)
+        revise = reviser_of_final_reads(spec, history.recorded, lambda: self.samples)
         self.phases = phases_class(
             spec,
             self.workload,
             PhaseEnvironment(cluster, history, self.runtime, monitoring, leaders),
-            PhaseControls(after_healing=self.after_healing),
+            PhaseControls(after_healing=self.after_healing, revise=revise),
             controls.progress,
         )
         self.triggers = Triggers(

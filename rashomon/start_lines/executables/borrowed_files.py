@@ -19,11 +19,13 @@ import secrets
 import shutil
 import stat
 from collections.abc import Collection, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 _OPEN_TREE, _MOVE_MOUNT, _AT_FDCWD, _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH, _MNT_DETACH = 428, 429, -100, 1, 4, 2
+_ORIGIN = "trusted.overlay.origin"
+"""The attribute that links a changed copy to its real file. An overlay takes all files with the same origin for one file."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -134,6 +136,12 @@ class BorrowedFiles:
                 elif self.inode_by_path.get(path) != inode:
                     self._borrow_file(path, replica, version, inode)
 
+    def is_borrowed(self, path: str) -> bool:
+        """Return whether a path of the step is a replica's file, which the step may have linked or renamed."""
+        with suppress(OSError):
+            return Path(self._layer + path).lstat().st_ino in self.inode_by_path.values()
+        return False
+
     def _borrow_directory(self, path: str, version: EntryVersion) -> None:
         if path not in self._directories and not os.path.lexists(path):
             Path(path).mkdir()
@@ -166,8 +174,20 @@ class BorrowedFiles:
         """Give a file a second name in the step's view. The overlay has cached `path`, so it has to do the last step itself."""
         os.utime(Path(path).parent)  # copies the directory to the layer
         temporary = Path(path).with_name(f".rashomon-{secrets.token_hex(8)}")
-        os.link(source, f"{self._layer}{temporary}", follow_symlinks=False)
-        temporary.replace(path)
+        link = Path(f"{self._layer}{temporary}")
+        os.link(source, link, follow_symlinks=False)
+        with ExitStack() as stack:
+            stack.callback(link.unlink, missing_ok=True)
+            inode = link.lstat().st_ino
+            with suppress(OSError):  # most files have no origin
+                origin = os.getxattr(link, _ORIGIN, follow_symlinks=False)
+                file = os.open(link, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+                stack.callback(os.close, file)
+                os.removexattr(file, _ORIGIN)
+                stack.callback(os.setxattr, file, _ORIGIN, origin)
+            temporary.replace(path)
+        if Path(self._layer + path).lstat().st_ino != inode:  # the overlay has seen an origin, and has done nothing
+            raise FileExistsError(path)
 
     def push(self) -> list[str]:
         """Copy the step's own changes to the replicas. Returns the copies of files, as paths of this process."""

@@ -5,6 +5,7 @@ is due, so that one command can edit a file and have it reloaded, or cause a fil
 
     connect     the step's changes are pushed before it talks to a server, and likewise before a signal is passed on
     wait4       the replicas' changes are pulled after each command. They are also pulled ten times per second
+    syncs       the harness is told, because the undo log of a power loss cannot see the calls of a step
 
 This file runs below `inside.py`, and imports only the standard library and its neighbors. Its first argument is a JSON file:
 
@@ -12,7 +13,7 @@ This file runs below `inside.py`, and imports only the standard library and its 
     layer       the directory that receives the step's changes
     replicas    the fields of a `ReplicaView` for each replica
     processes   the fields of a `ReplicaProcess` for each of their processes
-    harness     a socket on which this process sends `[PIDFD, SIGNAL]`, and waits until the harness has sent the signal
+    harness     a socket on which this process sends `[PIDFD, SIGNAL]` or `"sync"`, and waits for the harness to do that
     detach      a file that the harness creates if the line turns out to be a replica. The line then gets its private view back
 
 When the line has ended or is detached, this process sends the fields of its `ReplicaUsage` to the harness.
@@ -43,6 +44,7 @@ else:
     import stand_ins
 
 SOCKET_USE = "uses the Unix socket"
+SYNC = "sync"
 MAX_MESSAGE_BYTES = 65_536
 _PULL_SECONDS = 0.1
 _SET_MODE_FILTER, _NEW_LISTENER, _NOTIFY, _ALLOW = 1, 8, 0x7FC00000, 0x7FFF0000
@@ -70,21 +72,28 @@ class _Calls(NamedTuple):
     seccomp: int
     connect: int
     wait4: int
+    file_syncs: tuple[int, int]
+    """`fsync` and `fdatasync`."""
+    whole_syncs: tuple[int, int]
+    """`sync` and `syncfs`."""
 
 
-_CALLS_BY_MACHINE = {"x86_64": _Calls(0xC000003E, 317, 42, 61), "aarch64": _Calls(0xC00000B7, 277, 203, 260)}
+_CALLS_BY_MACHINE = {
+    "x86_64": _Calls(0xC000003E, 317, 42, 61, (74, 75), (162, 306)),
+    "aarch64": _Calls(0xC00000B7, 277, 203, 260, (82, 83), (81, 267)),
+}
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def _start_held(command: list[str], calls: _Calls) -> tuple[subprocess.Popen[bytes], int]:
     """Start a command under the filter, and return it with the filter's listener; see seccomp_unotify(2)."""
+    held = (calls.connect, calls.wait4, *calls.file_syncs, *calls.whole_syncs)
     instructions = [
         (_LOAD_WORD, 0, 0, 4),  # the architecture
-        (_JUMP_IF_EQUAL, 0, 3, calls.architecture),
+        (_JUMP_IF_EQUAL, 0, len(held) + 1, calls.architecture),
         (_LOAD_WORD, 0, 0, 0),  # the number of the call
-        (_JUMP_IF_EQUAL, 2, 0, calls.connect),
-        (_JUMP_IF_EQUAL, 1, 0, calls.wait4),
+        *((_JUMP_IF_EQUAL, len(held) - index, 0, number) for index, number in enumerate(held)),
         (_RETURN, 0, 0, _ALLOW),
         (_RETURN, 0, 0, _NOTIFY),
     ]
@@ -178,14 +187,23 @@ class _SharingStep:
             fcntl.ioctl(self._listener, _RECEIVE, notification)
         except FileNotFoundError:  # a signal has interrupted the call
             return
-        identifier, pid, _, number, _, _, _, address, length, *_ = _NOTIFICATION.unpack(notification)
+        identifier, pid, _, number, _, _, descriptor, address, length, *_ = _NOTIFICATION.unpack(notification)
         if number == self._calls.connect:
             self._push()
             self._note_connection(pid, address, length)
-        else:
+        elif number == self._calls.wait4:
             self._pull()
+        elif self._is_attached and (number in self._calls.whole_syncs or self._is_borrowed(pid, descriptor)):
+            self._ask_harness(SYNC)
         with suppress(FileNotFoundError):
             fcntl.ioctl(self._listener, _SEND, struct.pack("QqiI", identifier, 0, 0, _CONTINUE))
+
+    def _is_borrowed(self, pid: int, descriptor: int) -> bool:
+        return self._files.is_borrowed(os.path.realpath(f"/proc/{pid}/fd/{descriptor}"))
+
+    def _ask_harness(self, request: object) -> None:
+        self._harness.send(json.dumps(request).encode())
+        self._harness.recv(MAX_MESSAGE_BYTES)
 
     def _pull(self) -> None:
         began = time.monotonic()
@@ -205,8 +223,7 @@ class _SharingStep:
         for descriptor, number in self._stand_ins.signals():
             self._push()
             self._edited_file = self._edited_file or _own_path(min(self._copies, default=""))
-            self._harness.send(json.dumps([descriptor, number]).encode())
-            self._harness.recv(MAX_MESSAGE_BYTES)
+            self._ask_harness([descriptor, number])
 
     def _note_reads(self) -> None:
         for path in sorted(self._watch.new_reads()):

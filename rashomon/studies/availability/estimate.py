@@ -22,7 +22,7 @@ from rashomon.studies.availability.outages import (
     CAUSES,
     AvailabilityVariant,
     Downtime,
-    Measured,
+    SpanResult,
     machine_for,
     measure,
 )
@@ -122,7 +122,7 @@ def compare(
     return PeriodComparison(variant.title, added_up, whole)
 
 
-def add_up(title: str, failures: Failures, episodes: Sequence[Episode], measured: Sequence[Measured]) -> Estimate:
+def add_up(title: str, failures: Failures, episodes: Sequence[Episode], measured: Sequence[SpanResult]) -> Estimate:
     """Combine measurements into an availability estimate. `measured` has one item for each span of the episodes, in order."""
     shares, error = _shares_of_time(failures, failures, episodes, measured)
     half_mttr, double_mttf = (
@@ -142,7 +142,7 @@ def _nines(shares: Downtime) -> float | None:
 
 
 def _shares_of_time(
-    sampled: Failures, wanted: Failures, episodes: Sequence[Episode], measured: Sequence[Measured]
+    sampled: Failures, wanted: Failures, episodes: Sequence[Episode], measured: Sequence[SpanResult]
 ) -> tuple[Downtime, float]:
     """Return the fraction of time lost to each cause under the failure rates `wanted`, and the relative standard error.
 
@@ -160,7 +160,7 @@ def _shares_of_time(
     return shares, statistics.stdev(totals) / math.sqrt(len(totals)) / mean
 
 
-def _weigh(sampled: Failures, wanted: Failures, episode: Episode, measured: Iterator[Measured]) -> Downtime:
+def _weigh(sampled: Failures, wanted: Failures, episode: Episode, measured: Iterator[SpanResult]) -> Downtime:
     """Return an episode's importance-weighted downtime by cause. Consumes one item of `measured` for each of its spans."""
     lost, weight = dict.fromkeys(CAUSES, 0.0), 1.0
     for span, measurement in zip(episode, measured, strict=False):

@@ -61,7 +61,7 @@ _PATIENCE_NS = 250 * MILLISECOND  # how long to wait for a replica's response be
 _BACKOFF_AFTER_NS = 2 * SECOND  # in a longer outage the two delays above grow, because simulating a write takes time
 
 
-class Measured(NamedTuple):
+class SpanResult(NamedTuple):
     """The downtime that was measured between one kill or restart and the next, and the cluster's state at the end."""
 
     lost: Downtime
@@ -86,7 +86,7 @@ class AvailabilityVariant:
 
 def measure(
     variant: AvailabilityVariant, failures: Failures, spans: Iterable[Span], replay_seconds: float, whole: bool = False
-) -> list[Measured]:
+) -> list[SpanResult]:
     """Simulate each kill or restart in `spans`, and measure the downtime until the next. Time in which the cluster is
     in a steady state is skipped, unless `whole` is true.
 
@@ -165,7 +165,7 @@ class _Cluster:
                 f"with {len(self._statuses)} replicas it acknowledges no write, although nothing has failed"
             )
 
-    def simulate_span(self, span: Span) -> Measured:
+    def simulate_span(self, span: Span) -> SpanResult:
         replica = self._cluster.hosts[span.replica]
         if not span.is_kill:
             replica.start()
@@ -175,7 +175,7 @@ class _Cluster:
                 self._replaying = None
         return self._run_for(span.seconds, span.is_kill)
 
-    def _run_for(self, seconds: float, after_kill: bool) -> Measured:
+    def _run_for(self, seconds: float, after_kill: bool) -> SpanResult:
         """Simulate `seconds` of virtual time while the client writes, and return the measured downtime."""
         loop, began, lost = self._loop, self._loop.now, defaultdict[str, float](float)
         self._end, self._steady_at = began + round(seconds * SECOND), None
@@ -199,7 +199,9 @@ class _Cluster:
         for replica in self._cluster.hosts.values():
             if replica.deaths:
                 raise RunFailed(replica.deaths[0].sentence)
-        return Measured(dict(lost), None if self._steady_at is None else (self._steady_at - began) / SECOND, is_blocked)
+        return SpanResult(
+            dict(lost), None if self._steady_at is None else (self._steady_at - began) / SECOND, is_blocked
+        )
 
     def _skip_steady_time(self) -> int:
         """Shorten the current span because the cluster is in a steady state. Return the number of nanoseconds skipped."""

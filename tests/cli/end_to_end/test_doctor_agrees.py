@@ -80,7 +80,7 @@ CAMPAIGN_BY_ROW: dict[str, tuple[Any, str, dict[str, Any], dict[str, Any]]] = {
 """For each row of the table: a system, a fault, its options, and more keys of the campaign."""
 COMPOSE_ROWS = [row for row in CAMPAIGN_BY_ROW if row.startswith("Compose")]
 NAMESPACE_ROWS = ["packet faults", *(row for row in CAMPAIGN_BY_ROW if row.startswith("services with"))]
-X86_ROWS = ["services with `run`: clock faults", "services with `run`: disk faults", "services in virtual time"]
+X86_ROWS = ["services with `run`: clock faults", "services in virtual time"]
 
 # For each machine: the rows that should say no, and the other rows that its imitation could affect.
 MACHINES = {
@@ -91,7 +91,12 @@ MACHINES = {
     "macos with an engine": ([], ["Compose projects: power loss"]),
     "arm64": (
         [*X86_ROWS, *COMPOSE_ROWS[1:]],
-        ["services with `run`: power loss", "Maelstrom programs", "Compose projects"],
+        [
+            "services with `run`: disk faults",
+            "services with `run`: power loss",
+            "Maelstrom programs",
+            "Compose projects",
+        ],
     ),
     "no namespaces": (NAMESPACE_ROWS, ["local clusters", "services in virtual time", "Compose projects"]),
     "no namespaces, no runner": (COMPOSE_ROWS[:1], []),

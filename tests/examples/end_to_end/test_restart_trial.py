@@ -6,9 +6,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from rashomon.cli.new_system.restarts import check_restarts
 from rashomon.examples import restart_trial
+from rashomon.harness.runs import measurement
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.external_loader import load_external_system
 from tests.support.start_lines import describe_operated_store
@@ -18,8 +20,8 @@ from tests.support.wired import require_networks
 def tried(project: Path, *lines: str, **keys: Any) -> tuple[list[str], Description]:
     require_networks()
     path = describe_operated_store(project, *lines, **keys)
-    measurements, sentences = check_restarts(path, Path("start.txt"), {})
-    return [*map(" ".join, measurements), *sentences], load_external_system(str(path)).description
+    sentences = check_restarts(path, Path("start.txt"), {}).sentences
+    return sentences, load_external_system(str(path)).description
 
 
 @pytest.mark.slow
@@ -42,7 +44,8 @@ def test_a_replica_that_listens_but_does_not_serve_gets_its_step(tmp_path: Path)
 def test_a_failure_that_needs_a_kill_is_left_to_the_runs(tmp_path: Path) -> None:
     sentences, description = tried(tmp_path, "8001 one --lock", "8002 two --lock")
     assert description.failed_restart is None and not description.start_together
-    assert len(sentences) == 1 and sentences[0].startswith("clean stop takes")
+    assert description.measured and description.measured.restart_seconds is not None
+    assert not any("restart of" in sentence for sentence in sentences)
 
 
 @pytest.mark.long
@@ -70,6 +73,23 @@ def test_an_error_that_every_start_logs_is_not_that_of_the_restart(tmp_path: Pat
 def test_a_server_that_waits_for_its_clients_does_not_count_as_stopped(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(restart_trial, "MAX_STOP_SECONDS", 2)
+    monkeypatch.setattr(measurement, "MAX_STOP_SECONDS", 2)
     sentences, _ = tried(tmp_path, "8001 one --drain")
     assert any(sentence.startswith("SIGTERM did not stop a replica") for sentence in sentences), sentences
+
+
+@pytest.mark.long
+def test_an_operation_that_never_succeeds_is_found(tmp_path: Path) -> None:
+    require_networks()
+    path = describe_operated_store(tmp_path, "8001 one")
+    description = yaml.safe_load(path.read_text())
+    description["http"]["operations"]["delete"] = {"request": "DELETE /{key}", "results": {404: None}}
+    path.write_text(yaml.safe_dump(description))
+    report = check_restarts(path, Path("start.txt"), {}).report
+    assert report and report.healthy and report.healthy.holders == ["n1"]
+    errors = report.healthy.error_by_function
+    assert {function: bool(error) for function, error in errors.items()} == {
+        "read": False,
+        "write": False,
+        "delete": True,
+    }

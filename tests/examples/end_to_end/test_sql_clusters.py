@@ -89,6 +89,27 @@ def test_a_short_search_tells_the_primary_from_its_standby(trial):
     assert {(event["replica"], event["server_role"]) for event in commits} == {("n1", "primary"), ("n2", "standby")}
 
 
+def test_a_violation_in_a_scene_is_a_finding_that_can_be_accepted(trial):
+    def run_until(text, **keys):
+        """Play scenes for longer and longer, because a busy machine needs more time to reach the write skew."""
+        results = (
+            run(trial, workloads={"list-append": {"scene_seconds": seconds}}, **keys) for seconds in (10, 40, 160)
+        )
+        return next((code, output) for code, output in results if code or text in output)
+
+    description = {"start": LINES[:3], "sql": {"url": URL}, "levels": {"serializable": "serializable"}}
+    (trial.place / "store.yaml").write_text(json.dumps(description))
+    code, output = run_until("a scene with")
+    assert code == 1 and "a scene with `ignored insert` at serializable" in output, output
+    assert "BEGIN ISOLATION LEVEL SERIALIZABLE;" in output.partition("T1 T2")[2], output
+    (script,) = trial.place.glob("results/short/*/serializable-ignored-insert.sql")
+    assert '<table class="scene">' in script.with_name("report.html").read_text()
+
+    accept = [{"isolation": "serializable", "statements": ["ignored insert"], "reason": "known bug"}]
+    code, output = run_until("accepted: 1 finding", accept=accept)
+    assert code == 0, output
+
+
 def test_a_failed_start_is_explained_although_no_traffic_is_recorded(trial):
     server = {**LINES[2], "restart": "echo 'FATAL: the control file is damaged' >&2; exit 1"}
     description = {"start": [*LINES[:2], server], "sql": {"url": URL}, "levels": LEVELS}
@@ -123,7 +144,8 @@ def test_postgresql_needs_no_root(trial):
     (trial.place / "start.txt").write_text("\n".join(lines))
     trial.prefix = [*as_ordinary_user(trial.place), "env", "TMPDIR=/tmp"]
     code, output = trial.run("init", "start.txt", "--name", "store", "--client", URL.replace("postgres@", "nobody@"))
-    assert code == 0 and "Writes go to n1, and appear on n2" in output, output
+    assert code == 0, output
+    assert yaml.safe_load((trial.place / "store.yaml").read_text())["leader_role"] == "primary"
 
 
 def run(trial, **keys):
@@ -136,11 +158,21 @@ def psql(port, statement):
     return f"psql -h localhost -p {port} -U postgres -v ON_ERROR_STOP=1 -c {shlex.quote(statement)}"
 
 
-def test_one_server_behind_a_proxy_keeps_its_promises(trial):
+def test_the_primary_is_found_behind_a_router(trial):
     (trial.place / "proxy.py").write_text(PROXY)
-    code, output = init(trial, URL, [*LINES[:3], "python3 proxy.py"])
-    assert code == 0 and "n1 and n2 lead to the same server" in output, output
-    assert yaml.safe_load((trial.place / "store.yaml").read_text())["levels"] == LEVELS
+    lines = [*LINES, {"run": "python3 proxy.py", "ports": [6432]}]
+    sql = {"url": URL, "port": [5433, 5434, 6432], "after_create": "CREATE INDEX ON {table} ({key}, sk)"}
+    description = {"start": lines, "routers": ["n3"], "leader_role": "primary", "sql": sql, "levels": LEVELS}
+    (trial.place / "store.yaml").write_text(json.dumps(description))
+    code, output = run(
+        trial, duration_seconds=3, faults={"kill": {"target": "leader", "at_seconds": [1], "for_seconds": 0.5}}
+    )
+    assert code == 0, output
+    events = [event for path in trial.place.rglob("history.jsonl") for event in read_history(path)]
+    assert {event["replica"] for event in events if event["f"] == "transaction"} == {"n3"}
+    assert [event["roles"] for event in events if (event["f"], event["type"]) == ("inject", "ok")] == [
+        {"n1": "primary"}
+    ]
 
 
 def test_a_subscriber_of_logical_replication_gets_the_tables(trial):
@@ -205,7 +237,7 @@ def test_mariadb_gets_tls_by_default_and_its_steps_do_not_get_the_password(trial
         "mariadb -h 127.0.0.1 -P 3307 -u root -e \"GRANT ALL ON *.* TO app IDENTIFIED BY 'hunter2' REQUIRE SSL\"",
     ]
     code, output = init(trial, "app:hunter2@tcp(localhost:3307)/shop?parseTime=true", lines)
-    assert code == 0 and "MariaDB listens on port 3307" in output and "clean stop" in output, output
+    assert code == 0 and "the manual of MariaDB" in (trial.place / "store.yaml").read_text(), output
 
 
 @pytest.mark.parametrize("product", ["postgresql", "mysql"])

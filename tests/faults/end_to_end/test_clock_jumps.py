@@ -17,7 +17,7 @@ from tests.support.ordinary_user import as_ordinary_user
 from tests.support.programs import program
 from tests.support.trial import LIMIT_SECONDS, Trial, ended
 from tests.support.waiting import wait_for
-from tests.support.wired import require_networks, require_strace
+from tests.support.wired import require_disk_errors, require_networks
 
 pytestmark = pytest.mark.long
 
@@ -87,7 +87,7 @@ def test_a_lease_on_the_wall_clock_causes_stale_reads(
 
 
 def test_the_skew_survives_a_power_loss_and_ctrl_c_heals_it(store: Trial) -> None:
-    require_strace()
+    require_disk_errors()
     jump = {"clock": {"target": "n2", "offset_seconds": 3600, "at_seconds": [0], "for_seconds": 500}}
     kill = {"kill": {"target": "n2", "power": True, "at_seconds": [1], "for_seconds": 0.5}}
     with ended(store.start(campaign("monotonic", [jump, kill], 600))) as process:

@@ -12,7 +12,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support import ROOT
 from tests.support.file_store_runs import STORE, completed, run_until
-from tests.support.wired import require_disk_errors, require_networks, require_strace
+from tests.support.wired import require_disk_errors, require_networks
 
 pytestmark = pytest.mark.slow
 
@@ -32,7 +32,6 @@ CAMPAIGN = ROOT / "tests/disk_stores/campaign.yaml"
 )
 def test_only_the_careless_store_fails(tmp_path: Path, system: str, scenario: str, verdict: str) -> None:
     require_networks()
-    require_strace()
     require_disk_errors()
     (case,) = (case for case in load_campaign(CAMPAIGN) if case.case == f"{system}, register, {scenario}, seed 1")
     result = run(case, tmp_path / "run", NoProgress(), threading.Event())

@@ -1,4 +1,4 @@
-"""In a power loss, an external system loses the data that it did not sync. The system runs under strace."""
+"""In a power loss, an external system loses the data that it did not sync."""
 
 from __future__ import annotations
 
@@ -11,17 +11,18 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from tests.support.file_store_runs import STORE, completed, run_until, verdict_of_checkers
 from tests.support.snapshots import message_contains, message_matches, wording
-from tests.support.wired import require_disk_errors, require_strace
+from tests.support.wired import require_disk_errors
 
 pytestmark = pytest.mark.slow
 
 POWER = {"kill": {"power": True, "trigger": {"log": "snapshot written", "cooldown_seconds": 2}, "for_seconds": 0.1}}
+ONE_POWER_LOSS = {"kill": {**POWER["kill"], "trigger": {"log": "ready to lose", "cooldown_seconds": 100}}}
 NOTHING_LOST = "no power loss in this run discarded a single byte"
 
 
 @pytest.fixture(autouse=True)
-def strace() -> None:
-    require_strace()
+def interception() -> None:
+    require_disk_errors()
 
 
 def has_read_after_restart(history: list[Event]) -> bool:
@@ -54,8 +55,6 @@ def test_a_run_says_that_no_power_loss_discarded_anything(tmp_path: Path) -> Non
     ],
 )
 def test_a_program_that_cannot_do_without_io_uring_gets_a_hint(tmp_path: Path, faults: object, hint: str) -> None:
-    if faults != POWER:
-        require_disk_errors()
     program = "import ctypes, os; os._exit(-ctypes.CDLL(None).syscall(425, 8, ctypes.create_string_buffer(120)))"
     with pytest.raises(RunFailed, check=message_contains(hint)):
         run_until(tmp_path, bool, f'exec $PYTHON -ISc "{program}"', faults=faults)
@@ -67,13 +66,13 @@ def test_a_startup_file_that_was_lost_is_named_and_the_crash_is_reported_once(tm
     results, history = run_until(tmp_path, lambda history: len(completed(history, "heal")) > 1, script, faults=faults)
     evidence = completed(history, "inject")[0]["evidence"]
     assert "6 in name" in evidence["detail"]
-    assert {"replica": "n1", "file": "name", "lost_bytes": 6} in evidence["measurements"]
+    assert {"replica": "n1", "file": "name", "lost_bytes": 6, "is_from_setup": True} in evidence["measurements"]
     (note,) = [note for note in results["notes"] if "`prepare`" in note]
     assert snapshot("before the workload began and never synced: n1/name.") in wording(note)
     assert len(completed(history, "died")) == 1
 
 
-def test_a_store_that_syncs_holds_also_after_a_pause_and_every_mapped_file_is_named(tmp_path: Path) -> None:
+def test_a_store_that_syncs_holds_also_after_a_pause_and_with_mapped_files(tmp_path: Path) -> None:
     mapper = (
         "import mmap, time; files = [open(f'table{number}', 'w+b') for number in range(5)]; "
         "[(file.truncate(9), mmap.mmap(file.fileno(), 0)) for file in files]; open('mapped', 'w')"
@@ -86,13 +85,28 @@ def test_a_store_that_syncs_holds_also_after_a_pause_and_every_mapped_file_is_na
     results, history = run_until(tmp_path, has_read_after_restart, script, faults=faults)
     assert verdict_of_checkers(results) == "valid", results["reason"]
     assert snapshot("bytes that were not synced") in wording(str(completed(history, "inject")))
-    tables = ", ".join(f"n1/table{number}" for number in range(5))
-    assert any(f"could not be tracked: {tables} (mapped into memory)" in note for note in results["notes"])
+    assert not any("could not be tracked" in note for note in results["notes"])
 
 
-def test_a_mapped_file_with_content_keeps_a_power_loss_from_passing(tmp_path: Path) -> None:
+def test_a_synced_setup_spares_only_what_a_mapping_had_before_the_workload(tmp_path: Path) -> None:
+    """The second store goes to a page that is dirty already, so the file keeps its timestamp."""
     mapper = (
-        "import mmap, time; file = open('table', 'w+b'); file.truncate(9); table = mmap.mmap(file.fileno(), 0); "
+        "import mmap, os, time; file = open('table', 'a+b'); file.truncate(2); table = mmap.mmap(file.fileno(), 0); "
+        "print('table', table[:], flush=True); table[0] = 65; open('mapped', 'w')\n"
+        "while not os.path.exists('data/store.dump'): time.sleep(0.05)\n"
+        "while True: table[1] = 66; print('ready to lose', flush=True); time.sleep(0.1)"
+    )
+    script = {
+        "store": f"until [ -e mapped ]; do sleep 0.1; done; exec {STORE}",
+        "mapper": f'exec $PYTHON -ISc "{mapper}"',
+    }
+    run_until(tmp_path, has_read_after_restart, script, faults=ONE_POWER_LOSS, synced_setup=True)
+    assert "table b'A\\x00'" in next(tmp_path.rglob("logs/n1.log")).read_text()
+
+
+def test_a_mapped_file_outside_the_directory_keeps_a_power_loss_from_passing(tmp_path: Path) -> None:
+    mapper = (
+        "import mmap, time; file = open('/tmp/table', 'w+b'); file.truncate(9); table = mmap.mmap(file.fileno(), 0); "
         "table[:4] = b'data'; open('mapped', 'w'); time.sleep(999)"
     )
     script = {
@@ -101,7 +115,14 @@ def test_a_mapped_file_with_content_keeps_a_power_loss_from_passing(tmp_path: Pa
     }
     results, _ = run_until(tmp_path, has_read_after_restart, script, faults=POWER)
     (doubt,) = (check for check in results["checks"] if check["checker"] == "faults")
-    assert (doubt["verdict"], "n1/table" in doubt["sentence"]) == ("unknown", True)
+    assert (doubt["verdict"], "n1:/tmp/table" in doubt["sentence"]) == ("unknown", True)
+
+
+def test_a_crash_is_no_finding_if_a_log_file_has_an_interrupted_call(tmp_path: Path) -> None:
+    failing = "until [ -e data/store.dump ]; do sleep 0.1; done; echo Interrupted system call > error.log; exit 1"
+    faults = {"kill": {"power": True, "at_seconds": [100]}}
+    results, _ = run_until(tmp_path, lambda history: completed(history, "died"), f"{STORE} & {failing}", faults=faults)
+    assert (results["verdict"], 'n1 logged "Interrupted system call"' in str(results["checks"])) == ("unknown", True)
 
 
 def test_a_traced_replica_that_dies_has_its_exit_code_though_its_child_lives(tmp_path: Path) -> None:
@@ -109,12 +130,14 @@ def test_a_traced_replica_that_dies_has_its_exit_code_though_its_child_lives(tmp
         run_until(tmp_path, bool, "sleep 999 & echo no such table; exit 5", faults=POWER)
 
 
-def test_without_strace_no_replica_starts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rashomon.harness.clusters.power.why_no_tracing", lambda: "strace is not installed")
-    with pytest.raises(
-        RunFailed,
-        check=message_contains(
-            snapshot("`power: true` and `sync-fails` need strace for this system, but strace is not installed")
-        ),
-    ):
-        run_until(tmp_path, bool, faults=POWER)
+def test_a_script_keeps_its_write_next_to_an_unsynced_write_of_the_replica(tmp_path: Path) -> None:
+    announce = "while sleep 0.1; do [ ! -e done ] || echo ready to lose; done"
+    script = f"touch shared; cat shared; printf replica > shared; {announce} & exec {STORE}"
+    scripts = {
+        "inject": "printf S | dd of=shared conv=notrunc,fsync; touch on done",
+        "verify": "test -e on",
+        "heal": "rm on",
+    }
+    write = {"script": {**scripts, "at_seconds": [0], "for_seconds": 0.1}}
+    run_until(tmp_path, has_read_after_restart, script, faults={"both": [write, ONE_POWER_LOSS]})
+    assert "Seplica" in next(tmp_path.rglob("logs/n1.log")).read_text()

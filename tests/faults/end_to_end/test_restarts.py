@@ -11,7 +11,7 @@ import rashomon
 from rashomon.harness.errors import RunFailed
 from tests.support import ROOT
 from tests.support.file_store_runs import completed, run_until, verdict_of_checkers
-from tests.support.wired import require_networks, require_strace
+from tests.support.wired import require_disk_errors, require_networks
 
 pytestmark = pytest.mark.slow
 
@@ -53,8 +53,8 @@ def test_only_a_mix_of_incompatible_versions_loses_writes(tmp_path, old, new, is
     assert verdict_of_checkers(results) == ("valid" if is_compatible else "violation"), results["reason"]
 
 
-def test_the_signal_reaches_programs_below_shells_and_strace_and_all_of_them_may_finish(tmp_path):
-    require_strace()
+def test_the_signal_reaches_programs_below_shells_and_all_of_them_may_finish(tmp_path):
+    require_disk_errors()
     system = describe(tmp_path, run={"store": f"{STORE}; sleep 0.2; echo saved", "quick": "exec sleep 600"})
     faults = [{"restart": {"at_seconds": [0.5], "for_seconds": 0.1}}, {"kill": {"power": True, "at_seconds": [110]}}]
     results, history = run_until(tmp_path, has_worked_after_healing, systems=system, faults={"traced": faults})

@@ -30,7 +30,7 @@ INVALID_TRAITS = {
         Kill,
         FaultTraits(category="network"),
         snapshot(
-            "`category`: Input should be 'link', 'message', 'packet', 'crash', 'restart', 'pause', 'clock', 'disk', 'membership' or 'client' (got 'network')"
+            "`category`: Input should be 'link', 'message', 'packet', 'crash', 'restart', 'pause', 'clock', 'disk', 'membership', 'promotion' or 'client' (got 'network')"
         ),
     ),
     "misspelled value": (

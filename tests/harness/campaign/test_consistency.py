@@ -45,6 +45,15 @@ def test_the_promise_selects_the_checker_and_the_operations(load):
     assert "linearizable" in checker_names(load(description=EVENTUAL, checks={"checkers": ["linearizable"]}))
 
 
+@pytest.mark.parametrize("model", ["causal", "sequential"])
+def test_causality_is_checked_for_clients_that_keep_their_replica(load, model):
+    case = load(description={"consistency": model})
+    assert checker_names(case)[:2] == ("staleness", "causal")
+    assert not case.routes_clients and options_for_search(case) == {"delete": 1}
+    assert "causal" not in checker_names(load(description={"consistency": model}, clients={"mode": "leader"}))
+    assert "causal" not in checker_names(load(description={"consistency": model}, consistency="eventual"))
+
+
 def test_a_campaign_without_the_new_keys_stores_neither_option(load):
     assert not {"delete", "single_write", "single_overwrite"} & load().workload.options.keys()
 

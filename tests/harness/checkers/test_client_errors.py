@@ -778,7 +778,7 @@ def test_a_bug_found_by_the_client_check_is_reported_immediately_until_the_files
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     mine = tmp_path / "mine.yaml"
     mine.write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
-    assert check_client.check_client(console(), str(mine), tmp_path, threading.Event()) == 1
+    assert check_client.PrintedClientCheck(console(), tmp_path, threading.Event()).check(str(mine)).exit_code == 1
     assert check_before_run() == (0, ["mine"])
     output = capsys.readouterr().out
     assert snapshot("the client of mine failed its check: client.py:9: KeyError") in wording(output)
@@ -822,7 +822,7 @@ def test_the_client_check_says_that_it_uses_a_single_replica(
     monkeypatch.setattr(check_client, "run_with_progress", lambda *_, **more: (outcome, tmp_path))
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
-    check_client.check_client(console(), str(tmp_path / "mine.yaml"), tmp_path, threading.Event())
+    check_client.PrintedClientCheck(console(), tmp_path, threading.Event()).check(str(tmp_path / "mine.yaml"))
     output = " ".join(capsys.readouterr().out.split())
     assert ("starts a single replica, with $COUNT = 1" in output) == is_reported
     assert ("Keys contain dots" in output) == ("status 400" in str(result))

@@ -703,3 +703,24 @@ def test_a_value_reported_as_lost_is_not_found_later(model: str) -> None:
             )
             assert len(missing) > crashed, f"{model}, seed {seed}, history {number}: {finding.sentence}"
     assert lost
+
+
+LONG_COUNTERS = {
+    "below an earlier sum": ([("read", None, 893)], "counter too low", ["read", "read"]),
+    "misses an add": (
+        [("add", 2, None), ("add", 4, None), ("read", None, 903)],
+        "counter too low",
+        ["read", "add", "read"],
+    ),
+    "above all adds": ([("read", None, 901)], "counter too high", ["read"]),
+    "repeats an add": ([("add", -4, None), ("read", None, 900)], "counter too high", ["read", "add", "read"]),
+}
+
+
+@pytest.mark.parametrize("name", LONG_COUNTERS)
+def test_a_long_history_of_a_counter_gets_a_short_proof(name: str) -> None:
+    ending, anomaly, functions = LONG_COUNTERS[name]
+    steps = [*[("add", amount, None) for amount in (1, 2, 3, 4, 5) * 60], ("read", None, 900), *ending]
+    (finding,) = findings("counter", *(row(*step, 2 * number, 2 * number + 1) for number, step in enumerate(steps)))
+    assert (finding.anomaly, finding.minimal) == (anomaly, True)
+    assert [operation["f"] for operation in finding.operations] == functions

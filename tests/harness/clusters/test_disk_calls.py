@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from rashomon.faults.cluster import HEALTHY_DISK, DiskState
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.call_connection import temporary_call_server
 from rashomon.harness.clusters.disks import local
 from rashomon.harness.clusters.disks.local import LocalDisks
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import Death
 from tests.support.traced_replica import CALLS_WITH_FLAGS
 from tests.support.wired import require_disk_errors
@@ -72,7 +72,7 @@ def disks(tmp_path: Path) -> Iterator[LocalDisks]:
     require_disk_errors()
     (tmp_path / "n1").mkdir()
     disks = LocalDisks()
-    disks.before_start("n1", tmp_path / "n1", None, spared=["evidence"])
+    disks.before_start("n1", tmp_path / "n1", spared=["evidence"])
     with temporary_call_server(disks=True) as disks.server:
         yield disks
 
@@ -120,5 +120,5 @@ def test_a_disk_error_excuses_only_the_process_that_received_it(disks, tmp_path,
     assert disks.after_exit(crash).by_fault
     disks.set_state("n1", HEALTHY_DISK)
     assert disks.after_exit(crash).doubt
-    disks.before_start("n1", tmp_path / "n1", None)
+    disks.before_start("n1", tmp_path / "n1")
     assert disks.after_exit(crash) == crash

@@ -3,28 +3,21 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 import sys
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from rashomon.harness.campaign.load import parse_campaign
-from rashomon.harness.clusters.executables.traced_start import STRACE
 from rashomon.harness.clusters.hosts.docker.compose_project import name_volumes
 from rashomon.harness.clusters.interception import project
-from rashomon.harness.clusters.interception.attaching import earlier_calls
-from rashomon.harness.clusters.interception.volumes import MountedVolume
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.interception import BY_HAND, Interception, interceptions_of
-from tests.support.waiting import wait_for
-from tests.support.wired import require_strace
 
 CLOCKS, DISK_CALLS, SYNCS, FILES = Interception.CLOCKS, Interception.DISK_CALLS, Interception.SYNCS, Interception.FILES
 IMAGE = {"Entrypoint": ["start", "$1"], "Cmd": ["serve"]}
@@ -44,7 +37,7 @@ def case_with(directory: Path, faults: list[Any]) -> RunSpec:
     ("faults", "expected"),
     [
         (["kill", "restart", "partition"], {}),
-        ([{"kill": {"target": "db", "power": True}}, {"kill": {"target": "cache"}}], {"db": SYNCS}),
+        ([{"kill": {"target": "db", "power": True}}, {"kill": {"target": "cache"}}], {"db": DISK_CALLS | SYNCS}),
         ([{"clock": {"target": "n2"}}, "disk-full"], {"n1": DISK_CALLS, "n2": CLOCKS | DISK_CALLS}),
         ([{"corrupt": {"target": "all of api"}}], {"n1": FILES, "n2": FILES}),
         ([{"sync-fails": {"target": "service db"}}], {"db": DISK_CALLS | SYNCS}),
@@ -118,44 +111,3 @@ def test_the_interceptor_needs_only_the_standard_library(tmp_path: Path) -> None
     (tmp_path / "rashomon").symlink_to(PACKAGE_DIRECTORY)
     modules = "rashomon.harness.clusters.interception.interceptor, rashomon.harness.call_server.server"
     subprocess.run([sys.executable, "-ESc", f"import {modules}"], cwd=tmp_path, check=True)
-
-
-ALREADY_RUNNING = """
-import mmap, os
-plain = os.open("plain <é>", os.O_WRONLY | os.O_CREAT)
-os.write(plain, b"old and older")
-os.lseek(plain, 4, os.SEEK_SET)
-durable = os.open("durable", os.O_WRONLY | os.O_CREAT | os.O_DSYNC)
-mapped = os.open("mapped", os.O_RDWR | os.O_CREAT)
-os.write(mapped, b"old")
-mapping = mmap.mmap(mapped, 3)
-print(flush=True)
-input()
-for descriptor in (plain, durable, mapped):
-    os.write(descriptor, b"new")
-"""
-
-
-@pytest.mark.slow
-@pytest.mark.smoke
-def test_a_power_loss_knows_the_files_that_were_open_before_strace_attached(tmp_path: Path) -> None:
-    require_strace()
-    if os.geteuid() != 0:
-        pytest.skip("needs root: only root can attach to a process")
-    data, record, pipe = tmp_path / "data", tmp_path / "record", subprocess.PIPE
-    data.mkdir()
-    with subprocess.Popen([sys.executable, "-ISc", ALREADY_RUNNING], cwd=data, stdin=pipe, stdout=pipe) as program:
-        program.stdout.readline()
-        volume = MountedVolume(program.pid, str(data), [str(data), str(data / "mine")], record)
-        (data / "mine").write_text("stands for a nested mount")
-        volume.begin_record()
-        traces = [tmp_path / "0.calls", tmp_path / "1.calls"]
-        traces[0].write_bytes(earlier_calls([program.pid]))
-        strace = [option for option in STRACE if option != "--seccomp-bpf"]
-        with subprocess.Popen([*strace, "-o", traces[1], "-p", str(program.pid)]):
-            wait_for(lambda: traces[1].exists() and traces[1].stat().st_size)
-            program.communicate(b"\n")
-    with closing(volume):
-        loss = volume.roll_back(traces, only_failed=False)
-    assert (loss.lost_bytes, loss.kept) == (3, {"mapped": "mapped into memory"})
-    assert [(data / name).read_text() for name in ("plain <é>", "durable")] == ["old and older", "new"]

@@ -7,18 +7,15 @@ import random
 import pytest
 
 from rashomon.faults.partial_writes import PAGE_BYTES, PartialWrites
-from rashomon.harness.clusters.power import roll_back_files
-from rashomon.harness.clusters.tracing.files import File, FileChange, apply_changes
-from tests.support.traced_replica import Replica
+from rashomon.simulation.simulator.servers.file_model import File, FileChange, apply_changes, roll_back_files
 
 
 class TrackedFile:
-    """A real file, and the model that a trace of its calls would give."""
+    """A real file, and the model that its calls would give in virtual time."""
 
     def __init__(self, directory, content):
-        (directory / "root").touch()
         self.path = directory / "log"
-        self.model = File(directory / "synced", len(content), replays_content=True)
+        self.model = File(directory / "synced")
         for path in (self.path, self.model.synced):
             path.write_bytes(content)
 
@@ -29,12 +26,12 @@ class TrackedFile:
 
     def lose_power(self, states, seed=""):
         directory = self.path.parent
-        loss = roll_back_files({self.model: [self.path]}, directory, directory, False, PartialWrites(states, seed))
+        loss = roll_back_files({self.model: [self.path]}, directory, False, PartialWrites(states, seed))
         assert not loss.kept
         return loss
 
 
-@pytest.mark.parametrize(
+APPENDS = pytest.mark.parametrize(
     ("state", "synced", "appended", "zeros", "kept"),
     [
         ("zeros", 100, 20, 20, 0),
@@ -49,6 +46,17 @@ class TrackedFile:
         ("none", 100, 5000, 0, 0),
     ],
 )
+
+
+@pytest.mark.slow
+@APPENDS
+def test_what_is_left_of_an_append_in_real_time(replica, state, synced, appended, zeros, kept):
+    program = f"synced('log', b's' * {synced}); write(new('log', O_APPEND), b'a' * {appended})"
+    assert replica.run(program, partial=PartialWrites(state)).lost_bytes == appended - kept
+    assert replica.files()["log"] == b"s" * synced + bytes(zeros) + b"a" * kept
+
+
+@APPENDS
 def test_what_is_left_of_an_append(tmp_path, state, synced, appended, zeros, kept):
     file = TrackedFile(tmp_path, b"s" * synced)
     file.change(synced, b"a" * appended)
@@ -73,8 +81,8 @@ def test_an_append_whose_sync_failed_is_lost_completely(tmp_path):
         ("write(f := new('t'), b'a'); rename('t', 'old'); write(f, bytes(9000))", False),
     ],
 )
-def test_data_that_a_rename_has_put_in_place_of_another_file_is_marked(tmp_path, program, is_replacement):
-    (file,) = Replica(tmp_path).run(program, partial=PartialWrites("torn")).files
+def test_data_that_a_rename_has_put_in_place_of_another_file_is_marked(replica, program, is_replacement):
+    (file,) = replica.run(program, partial=PartialWrites("torn")).files
     assert file.partial.is_replacement is is_replacement
 
 
@@ -90,7 +98,7 @@ def change_at_random(file, rng):
     """Append, overwrite, resize and sync. Return the content that is durable."""
     durable = file.path.read_bytes()
     for action in rng.choices(["append", "write", "resize", "sync"], [6, 1, 1, 2], k=rng.randint(1, 8)):
-        offset = file.model.size if action == "append" else rng.randint(0, file.model.size + 100)
+        offset = file.path.stat().st_size if action == "append" else rng.randint(0, file.path.stat().st_size + 100)
         if action == "sync":
             file.model.sync(1)
             durable = file.path.read_bytes()

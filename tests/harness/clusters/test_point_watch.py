@@ -61,10 +61,10 @@ def test_passed_points_are_counted_and_reported_once(watch):
     assert watch.take_passed() == []
 
 
-def test_points_that_do_not_fit_into_a_response_follow_in_the_next(watch):
+def test_each_passed_point_is_reported_once(watch):
     for name in "abcdefghijklmnopqrstuvwxyz":
         first_held(watch, f"create {name}", f"write {name}", f"sync {name}")
-    assert [len(watch.take_passed()) for _ in range(3)] == [60, 18, 0]
+    assert [len(watch.take_passed()) for _ in range(2)] == [78, 0]
 
 
 def test_a_point_is_minor_only_if_it_always_was_since_the_count_began(watch):

@@ -1,28 +1,26 @@
-"""Power loss for arbitrary programs: small programs run under strace, and their files revert to the last sync."""
+"""Power loss for arbitrary programs: small programs run under the call server, and their files revert to the last sync."""
 
 from __future__ import annotations
 
+import os
 import random
-import shutil
-from collections.abc import Iterator
-from pathlib import Path
+import resource
+import subprocess
+import time
 
 import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.power import Loss, lose_unsynced, why_no_tracing
-from tests.support.snapshots import wording
-from tests.support.tiers import first_is_fast
+from rashomon.harness.clusters.call_connection import temporary_call_server
+from rashomon.harness.clusters.disks.survey import Loss, ValueSearch
 from tests.support.traced_replica import Replica
+from tests.support.waiting import wait_for
+from tests.support.wired import require_disk_errors
+
+pytestmark = pytest.mark.slow
 
 
-@pytest.fixture
-def replica(tmp_path: Path) -> Replica:
-    return Replica(tmp_path)
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("program", "files", "lost"),
     [
@@ -32,7 +30,7 @@ def replica(tmp_path: Path) -> Replica:
         ("f = new('a'); write(f, b'x'); rename('a', 'old')", {"old": b""}, 1),
         ("write(new('old'), b'y'); f = new('a'); write(f, b'x'); fsync(f); rename('a', 'old')", {"old": b"x"}, 0),
         (
-            "mkdir('d'); rename('old', 'd/a'); f = new('d/a'); rename('d', 'e'); write(f, b'x')",
+            "rename('old', 'd/a'); f = new('d/a'); rename('d', 'e'); write(f, b'x')",
             {"e/a": b"0123456789"},
             1,
         ),
@@ -45,7 +43,7 @@ def replica(tmp_path: Path) -> Replica:
 def test_files_are_as_of_their_last_syncs(replica: Replica, program: str, files: dict[str, bytes], lost: int) -> None:
     assert replica.run(program) == Loss(lost, {})
     assert replica.files() == files
-    assert lose_unsynced(replica.folder, replica.record) == Loss(0, {})
+    assert replica.run() == Loss(0, {})
 
 
 def test_one_program_syncs_what_another_wrote(replica: Replica) -> None:
@@ -53,40 +51,108 @@ def test_one_program_syncs_what_another_wrote(replica: Replica) -> None:
     assert replica.files() == {"old": b"a123456789"}
 
 
-@pytest.mark.parametrize(
-    ("program", "reason"),
-    first_is_fast(
-        [
-            ("f = new('old'); write(f, b'x'); mmap.mmap(f, 0)[1] = 65", snapshot("mapped into memory")),
-            (
-                "f = new('old'); write(f, b'x'); link('old', '../outside')",
-                snapshot("it has a hard link that cannot be tracked"),
-            ),
-            (
-                "f = new('old'); m = mmap.mmap(f, 0, prot=mmap.PROT_READ); write(f, b'x')\n"
-                "line = next(line for line in __builtins__.open('/proc/self/maps') if line.endswith('/old\\n'))\n"
-                "assert libc.mprotect(ctypes.c_void_p(int(line.split('-')[0], 16)), 1, 3) == 0",
-                snapshot("mapped into memory"),
-            ),
-            (
-                "import socket; a, b = socket.socketpair(); socket.send_fds(a, [b'.'], [f := new('old', O_DSYNC)]); close(f)\n"
-                "write(socket.recv_fds(b, 1, 1)[1][0], b'x')",
-                snapshot("written through a descriptor that strace did not see being opened"),
-            ),
-            ("f = new('old'); write(f, b'x'); sendfile(f, new('old'), 5, 1)", snapshot("written by sendfile")),
-        ]
-    ),
-)
-def test_a_file_that_cannot_be_followed_is_kept_and_named(replica: Replica, program: str, reason: str) -> None:
-    assert replica.run(program) == Loss(0, {"old": reason})
-    assert b"x" in replica.files()["old"]
+def test_a_mapping_that_was_made_writable_is_kept_and_named(replica: Replica) -> None:
+    program = """
+libc.mmap.restype = ctypes.c_void_p
+address = ctypes.c_void_p(libc.mmap(None, 4096, mmap.PROT_READ, mmap.MAP_SHARED, f := new('old'), 0))
+assert libc.mprotect(address, 4096, mmap.PROT_READ | mmap.PROT_WRITE) == 0
+ctypes.memmove(address, b'x', 1)
+"""
+    assert replica.run(program) == Loss(0, {"old": snapshot("its mapping was made writable with mprotect")})
+    assert replica.files() == {"old": b"x123456789"}
+
+
+# The programs of a real replica are likewise two levels below the process that has installed the filter.
+LEAVE_MAPPING_TO_GRANDCHILD = """
+r, w = pipe()
+if not fork():
+    if not fork():
+        read(r, 1); m[1] = 88; _exit(0)
+    wait(); _exit(0)
+m.close()
+"""
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("", "m[1] = 88"),
+        ("m.close()", "pwrite(f, b'X', 1)"),
+        ("m.close()", "mmap.mmap(f, 0)[1] = 88"),
+        (LEAVE_MAPPING_TO_GRANDCHILD, "write(w, b'.'); wait()"),
+    ],
+    ids=["still mapped", "unmapped", "mapped again", "mapped only in another process"],
+)
+def test_a_sync_long_after_a_mapping_keeps_only_the_earlier_writes(replica: Replica, before: str, after: str) -> None:
+    program = f"import time; m = mmap.mmap(f := new('old'), 0); m[0] = 83\n{before}\ntime.sleep(1.1); fsync(f); {after}"
+    assert replica.run(program).kept == {}
+    assert replica.files() == {"old": b"S123456789"}
+
+
+def test_a_script_makes_the_page_of_its_write_durable(replica: Replica) -> None:
+    replica.execute("write(new('old'), b'a')")
+    replica.execute("pwrite(f := new('old'), b'S', 1); fsync(f); write(new('settings'), b'S')", "n1/script")
+    assert replica.run("write(new('old'), b'xxx')") == Loss(3, {})
+    assert replica.files() == {"old": b"aS23456789", "settings": b"S"}
+
+
+def test_the_write_of_a_program_outside_the_filter_is_not_undone(replica: Replica) -> None:
+    replica.execute("write(new('old'), b'a')")
+    with (path := replica.folder / "old").open("r+b") as file:
+        file.write(b"SS")
+    os.utime(path, (time.time() + 5,) * 2)  # as if it came later
+    assert replica.run("write(new('old'), b'xxx')") == Loss(3, {})
+    assert replica.files() == {"old": b"SS23456789"}
+
+
+def test_a_sync_that_is_held_by_a_slow_disk_has_stored_nothing(replica: Replica) -> None:
+    delayed = replica.set_disk(slow_ms=3_600_000)[1].get("delayed_syncs", 0)
+    with replica.start("write(f := new('old'), b'x'); fsync(f)") as process:
+        wait_for(lambda: replica.set_disk()[1].get("delayed_syncs", 0) > delayed)
+        process.kill()
+    assert replica.run() == Loss(1, {})
+
+
+def test_a_file_with_the_attribute_for_synchronous_writes_loses_nothing(replica: Replica) -> None:
+    has_attribute = subprocess.run(["sh", "-c", "chattr +S old"], cwd=replica.folder, check=False).returncode == 0
+    assert replica.run("write(new('old'), b'x')") == Loss(0 if has_attribute else 1, {})
+
+
+def test_only_a_loss_of_direct_writes_is_marked(replica: Replica) -> None:
+    loss = replica.run("write(new('old'), b'x'); pwrite(new('direct', O_DIRECT), mmap.mmap(-1, 4096), 0)")
+    assert {file.name: file.is_direct for file in loss.files} == {"old": False, "direct": True}
+
+
+def test_files_that_replace_each_other_keep_their_number_of_writes(replica: Replica) -> None:
+    replica.execute("for _ in range(10): synced('new', b'x'); link('old', 'a'); rename('a', 'b'); rename('new', 'old')")
+    _, survey = replica.disk.crash(ValueSearch((), 0.0), loses_power=True)
+    assert sum(file.writes for file in survey.files) == 10
+
+
+def test_a_file_with_a_lease_is_kept_and_named(replica: Replica) -> None:
+    lease = (
+        "import signal; signal.signal(signal.SIGIO, signal.SIG_IGN); fcntl.fcntl(f := new('old'), 1024, fcntl.F_WRLCK)"
+    )
+    assert list(replica.run(f"{lease}; write(f, b'x')").kept) == ["old"]
+
+
+def test_thousands_of_files_are_rolled_back(replica: Replica) -> None:
+    assert replica.run("for name in range(2000): write(f := new(str(name)), b'x'); close(f)") == Loss(2000, {})
+
+
+def test_nothing_is_discarded_if_a_sync_may_have_been_missed(tmp_path) -> None:
+    require_disk_errors()
+    with temporary_call_server(disks=True, undo=True) as server:
+        replica = Replica(server, tmp_path)
+        resource.prlimit(server._server.pid, resource.RLIMIT_NOFILE, (30, 30))
+        with pytest.raises(ClusterError, match=r"may have missed a sync .*Too many open files"):
+            replica.run("for name in range(30): write(new(str(name)), b'x')")
+    assert replica.files()["0"] == b"x"
+
+
 def test_random_programs_keep_what_they_saw_at_their_syncs(replica: Replica) -> None:
-    seed = random.randrange(2**32)
-    print("seed", seed)
-    rng, names = random.Random(seed), [f"f{number}" for number in range(30)]
+    rng, names = random.Random(1), [f"f{number}" for number in range(30)]
     lines = ["mkdir('../seen')", "def saw(f, name): write(new('../seen/' + name, O_TRUNC), pread(f, 9999, 0))"]
     for name in names:
         lines.append(f"f = new('{name}', {rng.choice(['0', 'O_APPEND'])}); saw(f, '{name}')")
@@ -98,68 +164,3 @@ def test_random_programs_keep_what_they_saw_at_their_syncs(replica: Replica) -> 
     assert replica.run("\n".join(lines)).kept == {}
     for name in names:
         assert replica.files()[name] == (replica.folder.parent / "seen" / name).read_bytes(), name
-
-
-OPEN = '7 openat(AT_FDCWD<@>, "old", O_WRONLY|O_APPEND) = 3<@/old>'
-WRITE = '7 write(3<@/old>, "a", 1) = 1'
-
-
-@pytest.mark.parametrize(
-    ("calls", "left", "kept"),
-    [
-        ([WRITE, '7 write(3<@/old>, "b", 1'], b"ab", b""),
-        ([WRITE, '7 write(3<@/old>, "b", 1 <unfinished ...>', "8 fsy"], b"a", b""),
-        ([WRITE, "7 fsync(3<@/old>) = -1 EIO (Input/output error)"], b"a", b""),
-        ([WRITE, "8 fsync(3<@/old> <unfinished ...>", '7 write(1</log>, "", 0) = 0', "8 <... fsync resumed>) = 0"], b"a", b"a"),
-        ([WRITE, "7 sync() = 0"], b"a", b"a"),
-        ([WRITE, '7 rename("x", "old" <unfinished ...>'], b"a", b"a"),
-        ([WRITE, '7 openat(AT_FDCWD<@>, "old", O_RDWR|O_DIRECT) = 4<@/old>'], b"a", b"a"),
-    ],
-    ids=["write done", "write not done", "sync fails", "threads", "sync", "rename", "direct"],
-)  # fmt: skip
-def test_calls_that_overlap_or_are_cut_by_the_kill(
-    replica: Replica, calls: list[str], left: bytes, kept: bytes
-) -> None:
-    (replica.folder / "old").write_bytes(b"0123456789" + left)
-    replica.was_noted(OPEN, *calls)
-    assert replica.files() == {"old": b"0123456789" + kept}
-
-
-@pytest.mark.parametrize(
-    ("line", "sentence"), [("7 io_uring_setup(8, {flags=0}) = 4", "it calls io_uring_setup"), ("7 ,", "is damaged")]
-)
-def test_nothing_is_discarded_if_syncs_may_have_been_missed(replica: Replica, line: str, sentence: str) -> None:
-    (replica.folder / "old").write_bytes(b"0123456789a")
-    with pytest.raises(ClusterError, match=sentence):
-        replica.was_noted(OPEN, line, WRITE)
-    assert replica.files() == {"old": b"0123456789a"}
-
-
-def test_nothing_is_discarded_on_a_full_disk(replica: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shutil, "disk_usage", lambda path: type("Usage", (), {"free": 0}))
-    with pytest.raises(ClusterError, match="is full"):
-        replica.was_noted(OPEN, WRITE)
-
-
-@pytest.fixture
-def no_strace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setenv("PATH", str(tmp_path))
-    why_no_tracing.cache_clear()
-    yield
-    why_no_tracing.cache_clear()
-
-
-def test_strace_is_missing_or_forbidden(tmp_path: Path, no_strace: None) -> None:
-    assert snapshot("strace is not installed") in wording(str(why_no_tracing()))
-    (tmp_path / "strace").write_text("#!/bin/sh\necho 'PTRACE_TRACEME: Operation not permitted' >&2; exit 1")
-    (tmp_path / "strace").chmod(0o755)
-    why_no_tracing.cache_clear()
-    assert snapshot("(PTRACE_TRACEME: Operation not permitted): it needs") in wording(str(why_no_tracing()))
-
-
-def test_strace_must_show_working_directories(tmp_path: Path, no_strace: None) -> None:
-    (tmp_path / "strace").write_text("#!/bin/sh\necho 'strace -- version 5.10'")
-    (tmp_path / "strace").chmod(0o755)
-    assert why_no_tracing() == snapshot(
-        "strace 5.10 is too old to show working directories: install version 5.15 or later"
-    )

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import errno
 import os
-from pathlib import Path
 
 import pytest
-from inline_snapshot import snapshot
 
-from rashomon.harness.clusters.power import Loss
-from rashomon.harness.clusters.tracing.mounts import syncfs_applies
+from rashomon.harness.clusters.disks.survey import Loss
 from tests.support.traced_replica import Replica
+
+pytestmark = pytest.mark.slow
 
 OLD = b"0123456789"
 PAGE = os.sysconf("SC_PAGE_SIZE")
@@ -19,18 +18,19 @@ PAGE = os.sysconf("SC_PAGE_SIZE")
 PROGRAMS = {
     "another descriptor is synchronous": ("new('old', O_DSYNC); write(new('old'), b'x')", OLD),
     "a closed descriptor was synchronous": ("close(new('old', O_SYNC)); write(new('old'), b'x')", OLD),
-    "a synchronous write syncs only itself": (
+    "a synchronous write syncs its page": (
         "f = new('old'); write(f, b'xxx'); pwrite(new('old', O_DSYNC), b'SS', 2); write(f, b'y')",
-        b"01SS456789",
+        b"xxSS456789",
     ),
     "a later sync keeps the order": (
         "f = new('old'); write(f, b'xxx'); pwrite(new('old', O_DSYNC), b'S', 1); fsync(f); write(f, b'y')",
         b"xSx3456789",
     ),
-    "RWF_DSYNC syncs only itself": (
+    "RWF_DSYNC syncs its page": (
         "f = new('old'); write(f, b'x'); pwritev2(f, b'S', 5, RWF_DSYNC); write(f, b'y')",
-        b"01234S6789",
+        b"x1234S6789",
     ),
+    "an empty synchronous write": (f"write(new('old', O_APPEND), b'x'); pwrite(new('old', O_DSYNC), b'', {PAGE})", OLD),
     "RWF_APPEND": ("f = new('old'); pwritev2(f, b'S', 0, RWF_APPEND | RWF_SYNC); write(f, b'x')", OLD + b"S"),
     "dup of a synchronous descriptor": (
         "f = new('old', O_SYNC); g = new('old'); write(dup(f), b'S'); write(g, b'xx')",
@@ -72,7 +72,6 @@ PROGRAMS = {
         b"0123S56789",
     ),
     "syncfs": ("f = new('old'); write(f, b'S'); libc.syncfs(open('..', 0)); write(f, b'x')", b"S123456789"),
-    "syncfs of another file system": ("write(new('old'), b'x'); libc.syncfs(open('/proc', 0))", OLD),
     "msync": (
         "f = new('old'); m = mmap.mmap(f, 0, prot=mmap.PROT_READ); write(f, b'S')\n"
         "line = next(line for line in __builtins__.open('/proc/self/maps') if line.endswith('/old\\n'))\n"
@@ -93,12 +92,6 @@ PROGRAMS = {
 }  # fmt: skip
 
 
-@pytest.fixture
-def replica(tmp_path: Path) -> Replica:
-    return Replica(tmp_path)
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_exactly_the_durable_writes_survive(replica: Replica, name: str) -> None:
     program, content = PROGRAMS[name]
@@ -117,130 +110,63 @@ def test_a_sparse_file_stays_sparse(replica: Replica) -> None:
     assert status.st_size == size and status.st_blocks * 512 < size // 16
 
 
-OPEN = '7 openat(AT_FDCWD<@>, "old", O_RDWR|O_APPEND) = 3<@/old>'
-THREAD = "7 clone(child_stack=0x1, flags=CLONE_VM|CLONE_FS|CLONE_FILES|CLONE_THREAD) = 8"
-WRITE_A, WRITE_B = '7 write(3<@/old>, "a", 1) = 1', '7 write(3<@/old>, "b", 1) = 1'
+# Each program writes a page of `N` to a file, and leaves its descriptor in `d`.
+WAYS = {
+    "append": "write(d := new('old', O_APPEND), N)",
+    "vector": "writev(d := new('old'), [N[:9], N[9:]])",
+    "truncating open": "write(d := new('old', O_TRUNC), N)",
+    "direct": "(page := mmap.mmap(-1, len(N))).write(N); pwrite(d := new('old', O_DIRECT), page, 0)",
+    "sendfile": "synced('../source', N); sendfile(d := new('old'), new('../source'), 0, 1 << 30)",
+    "copy_file_range": "synced('../source', N); at = ctypes.byref(ctypes.c_long(len(N)))\n"
+    "assert libc.copy_file_range(new('../source'), None, d := new('old'), at, len(N), 0) == len(N)",
+    "splice": "r, w = pipe(); write(w, N); assert libc.splice(r, None, d := new('old'), None, len(N), 0) == len(N)",
+    "passed descriptor": "import socket; a, b = socket.socketpair(); socket.send_fds(a, [b'.'], [new('old')])\n"
+    "write(d := socket.recv_fds(b, 1, 1)[1][0], N)",
+    "after a hole": "assert not libc.fallocate(d := new('old'), 3, ctypes.c_long(len(N)), ctypes.c_long(len(N))); write(d, N)",
+    "mapping": "mmap.mmap(d := new('old'), 0).write(N)",
+    "grown mapping": "(m := mmap.mmap(d := new('old'), 0)).resize(5 * len(N)); m[-len(N) :] = N",
+}  # fmt: skip
+BEFORE = b"o" * 4 * PAGE
 
 
-@pytest.mark.parametrize("sync", ["fsync(3<@/old>", "fdatasync(3<@/old>", "syncfs(3<@/old>", "sync("])
-def test_a_sync_does_not_cover_a_write_that_begins_during_it(replica: Replica, sync: str) -> None:
-    """That is the classic bug of group commit."""
-    (replica.folder / "old").write_bytes(OLD + b"ab")
-    resumed = f"8 <... {sync.partition('(')[0]} resumed>) = 0"
-    assert replica.was_noted(OPEN, THREAD, WRITE_A, f"8 {sync} <unfinished ...>", WRITE_B, resumed) == Loss(1, {})
-    assert replica.files() == {"old": OLD + b"a"}
+def survives(replica: Replica, program: str) -> bool:
+    (replica.folder / "old").write_bytes(BEFORE)
+    assert not replica.run(f"N = b'N' * {PAGE}\n{program}").kept
+    content = replica.files()["old"]
+    assert b"N" * PAGE in content or b"N" not in content
+    return b"N" in content
 
 
-def test_a_child_can_write_before_its_parent_returns_from_fork(replica: Replica) -> None:
-    (replica.folder / "old").write_bytes(OLD + b"a")
-    calls = ["7 vfork( <unfinished ...>", '9 write(3<@/old>, "a", 1) = 1', "7 <... vfork resumed>) = 9"]
-    assert replica.was_noted(OPEN, *calls) == Loss(1, {})
-
-
-def test_msync_covers_only_its_range(replica: Replica) -> None:
-    (replica.folder / "old").write_bytes(b"x123456789".ljust(PAGE, b"\0") + b"S")
-    loss = replica.was_noted(
-        "7 execve(0x1, 0x2, 0x3) = 0",
-        '7 openat(AT_FDCWD<@>, "old", O_RDWR) = 3<@/old>',
-        f"7 mmap(NULL, {PAGE}, PROT_READ, MAP_SHARED, 3<@/old>, 0) = 0x100000",
-        f"7 mremap(0x100000, {PAGE}, {2 * PAGE}, MREMAP_MAYMOVE) = 0x200000",
-        '7 pwrite64(3<@/old>, "x", 1, 0) = 1',
-        f'7 pwrite64(3<@/old>, "S", 1, {PAGE}) = 1',
-        f"7 msync({0x200000 + PAGE:#x}, 1, MS_SYNC) = 0",
-    )
-    assert loss == Loss(1, {})
-    assert replica.files() == {"old": OLD.ljust(PAGE, b"\0") + b"S"}
+@pytest.mark.parametrize("way", WAYS)
+def test_every_way_of_writing_needs_a_sync(replica: Replica, way: str) -> None:
+    assert not survives(replica, WAYS[way])
+    assert replica.files()["old"] == BEFORE
+    assert survives(replica, f"{WAYS[way]}\nfsync(d)")
 
 
 @pytest.mark.parametrize(
-    ("calls", "left", "reason"),
+    ("program", "is_durable"),
     [
-        ([WRITE_A, "7 syncfs(5</elsewhere>) = 0"], OLD + b"a", snapshot("syncfs may have synced it")),
+        (f"{WAYS['direct']}; synced('other', b'.')", True),
+        ("write(new('old'), N); synced('other', b'.')", False),
+        (f"write(new('old'), N); pwrite(new('old', O_DSYNC), b'.', {PAGE})", False),
+        (f"(m := mmap.mmap(new('old'), 0)).write(N); m.flush(0, {PAGE})", True),
+        (f"(m := mmap.mmap(new('old'), 0)).write(N); m.flush({PAGE}, {PAGE})", False),
+        ("(m := mmap.mmap(new('old'), 0)).flush(); m.write(N)", False),
         (
-            [
-                WRITE_A,
-                "7 mmap(NULL, 9, PROT_READ, MAP_SHARED, 3<@/old>, 0) = 0x1000",
-                "9 msync(0x1000, 9, MS_SYNC) = 0",
-            ],
-            OLD + b"a",
-            snapshot("msync may have synced it"),
+            "(m := mmap.mmap(new('old'), 0)).write(N); link('old', 'a'); rename('a', 'b'); m.close(); fsync(new('b'))",
+            True,
         ),
-        ([WRITE_A, "7 fcntl(3<@/old>, F_SETFL, O_RDONLY|O_DIRECT) = 0"], OLD + b"a", "direct I/O"),
-        (
-            ["7 ioctl(3<@/old>, BTRFS_IOC_CLONE or FICLONE, 4) = 0", WRITE_A],
-            OLD + b"a",
-            snapshot("cloned from another file"),
-        ),
-        (
-            ["7 ioctl(3<@/old>, FS_IOC_SETFLAGS, [FS_SYNC_FL|FS_EXTENT_FL]) = 0", WRITE_A],
-            OLD + b"a",
-            snapshot("it has the file attribute for synchronous writes (`chattr +S`)"),
-        ),
-        (
-            ['8 write(3<@/old>, "a", 1) = ?', "7 fsync(3<@/old>) = 0"],
-            OLD + b"a",
-            snapshot("a process was killed while it changed the file"),
-        ),
-        (
-            [
-                *('8 write(3<@/old>, "a", 1 <unfinished ...>', WRITE_B, "8 <... write resumed>) = 1"),
-                *("7 fsync(3<@/old>) = 0", "7 ftruncate(3<@/old>, 10) = 0"),
-            ],
-            OLD,
-            snapshot("the order of concurrent writes is not known"),
-        ),
-        ([WRITE_A], OLD + b"b", snapshot("changed in a way that system calls do not show")),
-        ([], b"9876543210", snapshot("changed in a way that system calls do not show")),
+        ("link('old', 'a'); (m := mmap.mmap(new('a'), 0)).write(N); unlink('a'); m.flush()", True),
+        ("mmap.mmap(new('old'), 0); write(new('old', O_DSYNC), N)", True),
+        ("write(new('old'), N); mmap.mmap(-1, 1).flush()", False),
+        (f"{WAYS['direct']}; libc.fsync(pipe()[1])", False),
     ],
-    ids=["syncfs", "msync", "direct", "reflink", "chattr", "killed writer", "race", "other content", "unseen write"],
 )
-def test_in_doubt_a_file_is_kept_and_named(replica: Replica, calls: list[str], left: bytes, reason: str) -> None:
-    (replica.record / "mountinfo").unlink(missing_ok=True)
-    (replica.folder / "old").write_bytes(left)
-    assert replica.was_noted(OPEN, THREAD, *calls, "") == Loss(0, {"old": reason})
-    assert replica.files() == {"old": left}
+def test_what_a_sync_covers(replica: Replica, program: str, is_durable: bool) -> None:
+    assert survives(replica, program) == is_durable
 
 
-def test_a_later_sync_removes_the_doubt(replica: Replica) -> None:
-    (replica.record / "mountinfo").unlink(missing_ok=True)
-    (replica.folder / "old").write_bytes(OLD + b"ab")
-    calls = [WRITE_A, "7 syncfs(5</elsewhere>) = 0", "7 fsync(3<@/old>) = 0", WRITE_B]
-    assert replica.was_noted(OPEN, *calls) == Loss(1, {})
-
-
-@pytest.mark.parametrize(
-    "call", ["7 ftruncate(3<@/old>, 0 <unfinished ...>", '7 openat(AT_FDCWD<@>, "old", O_WRONLY|O_TRUNC']
-)
-def test_a_truncation_that_the_kill_interrupts_is_undone(replica: Replica, call: str) -> None:
-    (replica.folder / "old").write_bytes(b"")
-    assert replica.was_noted(OPEN, call) == Loss(0, {})
-    assert replica.files() == {"old": OLD}
-
-
-@pytest.mark.parametrize("shown", ["3<@/old>(deleted)", "3<@/old (deleted)>"], ids=["since 5.19", "before 5.19"])
-def test_a_descriptor_outlives_the_name_that_it_was_opened_by(replica: Replica, shown: str) -> None:
-    (replica.folder / "old").unlink()
-    (replica.folder / "a").write_bytes(OLD + b"ab")
-    names = ['7 link("old", "a") = 0', '7 unlink("old") = 0']
-    calls = [f'7 write({shown}, "a", 1) = 1', f"7 fsync({shown}) = 0", f'7 write({shown}, "b", 1) = 1']
-    assert replica.was_noted(OPEN, *names, *calls) == Loss(1, {})
-    assert replica.files() == {"a": OLD + b"a"}
-
-
-MOUNTS = r"""
-5 1 0:5 / /proc rw - proc proc rw
-1 0 0:1 / / rw - overlay overlay rw
-2 1 8:1 / /srv/hidden rw - ext4 /dev/sda1 rw
-3 1 8:2 / /srv rw shared:1 - ext4 /dev/sda2 rw
-4 1 8:2 /a /my\040data rw - ext4 /dev/sda2 rw
-6 1 8:1 / /other rw - ext4 /dev/sda1 rw
-"""
-
-
-@pytest.mark.parametrize(
-    ("path", "applies"),
-    [("/srv/hidden/x", True), ("/my data", True), ("/other", False), ("/proc", False), ("", False), ("/etc", None)],
-)
-def test_syncfs_applies_to_one_file_system(tmp_path: Path, path: str, applies: bool | None) -> None:
-    (tmp_path / "mountinfo").write_text(MOUNTS.lstrip())
-    assert syncfs_applies(tmp_path / "mountinfo", path, "/srv/n1") is applies
+def test_a_synchronous_write_stores_an_earlier_change_of_the_size(replica: Replica) -> None:
+    replica.run(f"ftruncate(f := new('old'), 2); ftruncate(f, {3 * PAGE}); pwrite(new('old', O_DSYNC), b'S', {PAGE})")
+    assert replica.files() == {"old": (b"01".ljust(PAGE, b"\0") + b"S").ljust(3 * PAGE, b"\0")}

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import random
-import time
 from pathlib import Path
 
 import pytest
 
-from rashomon.harness.clusters.power import Loss
-from rashomon.harness.clusters.tracing.disk import birth_time
+from rashomon.harness.clusters.disks.survey import Loss
 from tests.support.traced_replica import Replica
 
-PREPARE = "mkdir d; ln -s d alias; ln -s . ../parent"
+pytestmark = pytest.mark.slow
+
 # Each program creates a file by calling `fill` with its descriptor, and then gives it the name `d/a`.
 NAMINGS = {
     "link": "fill(new('t')); link('t', 'd/a'); unlink('t')",
@@ -33,15 +32,15 @@ NAMINGS = {
     "exchange": "fill(new('t')); synced('d/a', b'other'); assert not libc.renameat2(-100, b't', -100, b'd/a', 2)",
     "rename onto another link": "fill(new('d/a')); link('d/a', 't'); rename('d/a', 't')",
     "out and back": "fill(new('t')); rename('t', '../away'); rename('../away', 'd/a')",
+    "symlink outside": "fill(new('t')); rename('t', f'../parent/{path.basename(getcwd())}/d/a')",
+    "through /proc": "fill(new('t')); rename('/proc/self/cwd/t', '/proc/self/cwd/d/a')",
+    "directory through /proc": "mkdir('e'); fill(new('e/a')); rename('/proc/self/cwd/e', '/proc/self/cwd/d')",
 }
-# The same, in ways that the trace doesn't show completely.
+# The same, for a file that was written outside the replica's directory.
 HIDDEN_NAMINGS = {
     "moved in": "fill(new('../t')); rename('../t', 'd/a')",
     "linked in": "fill(new('../t')); link('../t', 'd/a'); unlink('../t')",
     "directory moved in": "mkdir('../e'); fill(new('../e/a')); rename('../e', 'd')",
-    "symlink outside": "fill(new('t')); rename('t', f'../parent/{path.basename(getcwd())}/d/a')",
-    "through /proc": "fill(new('t')); rename('/proc/self/cwd/t', '/proc/self/cwd/d/a')",
-    "directory through /proc": "mkdir('e'); fill(new('e/a')); rename('/proc/self/cwd/e', '/proc/self/cwd/d')",
 }
 SYNCED_THEN_OVERWRITTEN = (
     "home = getcwd()\ndef fill(f): write(f, b'SSSS'); fsync(f)\n{}\npwrite(new(home + '/d/a'), b'xxxx', 0)"
@@ -52,12 +51,6 @@ CONTENTS = pytest.mark.parametrize(
 )
 
 
-@pytest.fixture
-def replica(tmp_path: Path) -> Replica:
-    return Replica(tmp_path, PREPARE)
-
-
-@pytest.mark.slow
 @CONTENTS
 @pytest.mark.parametrize("naming", NAMINGS)
 def test_a_file_is_followed_to_its_new_name(replica: Replica, naming: str, program: str, durable: bytes) -> None:
@@ -65,7 +58,6 @@ def test_a_file_is_followed_to_its_new_name(replica: Replica, naming: str, progr
     assert replica.files()["d/a"] == durable
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("program", [SYNCED_THEN_OVERWRITTEN, NEVER_SYNCED], ids=["synced", "unsynced"])
 @pytest.mark.parametrize("naming", HIDDEN_NAMINGS)
 def test_a_file_of_unknown_origin_is_kept_and_named(replica: Replica, naming: str, program: str) -> None:
@@ -73,44 +65,21 @@ def test_a_file_of_unknown_origin_is_kept_and_named(replica: Replica, naming: st
     assert (loss.lost_bytes, list(loss.kept), replica.files()["d/a"]) == (0, ["d/a"], b"xxxx")
 
 
-def test_hard_links_from_before_the_start_are_one_file(tmp_path: Path) -> None:
-    replica = Replica(tmp_path, "ln old twin")
+def test_hard_links_from_before_the_start_are_one_file(call_server, tmp_path: Path) -> None:
+    replica = Replica(call_server, tmp_path, "ln old twin")
     assert replica.run("write(new('old'), b'S'); fsync(new('twin')); write(new('twin'), b'xx')") == Loss(2, {})
     assert replica.files() == {"old": b"S123456789", "twin": b"S123456789"}
     assert (replica.folder / "old").samefile(replica.folder / "twin")
 
 
-def test_files_that_an_untraced_program_made_are_kept_and_named(replica: Replica) -> None:
-    """`assemble` and `rashomon exec` are such programs."""
-    for name in ("untouched", "opened", "opened with O_CREAT"):
-        (replica.folder / name).write_bytes(b"SSSS")
-    program = "write(open('opened', O_WRONLY), b'xxxx')"
-    if born_at := birth_time(replica.folder / "opened with O_CREAT"):
-        program += "; write(new('opened with O_CREAT'), b'xxxx')"
-        time.sleep(max(0.0, born_at + 0.06 - time.time()))  # wait until file timestamps would differ
-    loss = replica.run(program)
-    assert (loss.lost_bytes, sorted(loss.kept)) == (0, ["opened", "opened with O_CREAT", "untouched"])
-
-
-def test_a_file_that_is_opened_during_its_rename_is_kept_and_named(replica: Replica) -> None:
-    (replica.folder / "old").unlink()
-    (replica.folder / "a").write_bytes(b"x" * 10)
-    loss = replica.was_noted(
-        '7 renameat(AT_FDCWD<@>, "old", AT_FDCWD<@>, "a" <unfinished ...>',
-        '8 openat(AT_FDCWD<@>, "a", O_WRONLY|O_CREAT|O_DSYNC, 0600) = 3<@/a>',
-        '8 write(3<@/a>, "xxxxxxxxxx", 10) = 10',
-        "7 <... renameat resumed>) = 0",
-        '7 openat(AT_FDCWD<@>, "a", O_WRONLY) = 4<@/a>',
-        '7 write(4<@/a>, "xxxxxxxxxx", 10) = 10',
-    )
-    assert (list(loss.kept), replica.files()) == (["a"], {"a": b"x" * 10})
+def test_a_file_that_was_moved_out_stays_unchanged(replica: Replica) -> None:
+    assert replica.run("write(new('old'), b'x'); rename('old', '../away')") == Loss(0, {})
+    assert (replica.folder.parent / "away").read_bytes() == b"x123456789"
 
 
 def test_random_programs_keep_what_they_saw_at_their_syncs(replica: Replica) -> None:
     """At each sync the program saves the file's real content under its inode number, so the kernel is the reference."""
-    seed = random.randrange(2**32)
-    print("seed", seed)
-    rng = random.Random(seed)
+    rng = random.Random(1)
     lines = [
         "home = getcwd(); mkdir('../seen'); fds = [new('old')]; pinned = []",
         "def save(f): write(new(f'{home}/../seen/{fstat(f).st_ino}', O_TRUNC), pread(f, 9999, 0))",

@@ -1,25 +1,24 @@
-"""Whether a power loss reached the data of small programs, which run under the real strace."""
+"""Whether a power loss reached the data of small programs, which run under the call server."""
 
 from __future__ import annotations
 
-import subprocess
 import sys
 import time
 from pathlib import Path
 
 import pytest
 
+from rashomon.harness.clusters.call_connection import temporary_call_server
 from rashomon.harness.clusters.disks.local import LocalDisks
-from rashomon.harness.clusters.executables.traced_start import STRACE, begin_record
 from rashomon.harness.history.faults import RecordedInjection, find_injections
-from tests.support.wired import require_strace
+from tests.support.wired import require_disk_errors
 
 pytestmark = pytest.mark.slow
 
 VALUES = {index: str(3_000_001 + 3 * index) for index in range(30)}
 STORE = """
 import base64, hashlib, mmap, os, sqlite3, struct, sys, zlib
-elsewhere = sys.argv[1]
+os.chdir(sys.argv[1]); elsewhere = sys.argv[2]
 def append(name, data, sync=False):
     with open(name, "ab") as file:
         file.write(data); file.flush()
@@ -46,19 +45,18 @@ os._exit(0)
 
 
 def lose_power(directory: Path, write: str) -> RecordedInjection:
-    require_strace()
-    home, elsewhere, record = directory / "n1", directory / "elsewhere", directory / "record"
+    require_disk_errors()
+    home, elsewhere = directory / "n1", directory / "elsewhere"
     home.mkdir()
     elsewhere.mkdir()
     disks = LocalDisks()
-    disks.before_start("n1", home, record)
-    begin_record(record, str(home))
-    disks.workload_began_at = time.time()
-    program = STORE.format(values=list(map(int, VALUES.values())), write=write)
-    command = [*STRACE, "-o", str(record / "0.calls"), sys.executable, "-IBSc", program, str(elsewhere)]
-    subprocess.run(command, cwd=home, check=True)
-    disks.begin_crash(["n1"], VALUES)
-    disks.lose_unsynced("n1")
+    with temporary_call_server(disks=True, undo=True) as disks.server:
+        disks.before_start("n1", home, is_traced=True)
+        disks.workload_began_at = time.time()
+        program = STORE.format(values=list(map(int, VALUES.values())), write=write)
+        disks.server.run("n1", [sys.executable, "-IBSc", program, str(home), str(elsewhere)]).check_returncode()
+        disks.begin_crash(["n1"], VALUES)
+        disks.lose_unsynced("n1")
     event = {"type": "ok", "process": "nemesis", "f": "inject", "fault": "kill", "number": 1, "time": 1}
     return find_injections([event | disks.describe_crash(["n1"], VALUES, loses_power=True)])[0]
 
@@ -72,6 +70,8 @@ def lose_power(directory: Path, write: str) -> RecordedInjection:
         ("append('journal', secret, sync=True)", "journal"),
         ("append('journal', b'2030-01-01 10:00:00 ' + secret.hex().encode() + b'\\n', sync=True)", "journal"),
         ("replace(key, zlib.compress(record), sync=True)", "k0"),
+        ("mapped('data', record)", "data"),
+        ("mapped('data-shm', secret)", "data-shm"),
         ("sql('wal', value)", "db-wal"),
         ("sql('wal', secret)", "db-wal"),
         ("sql('delete', str(value))", "db"),
@@ -92,15 +92,12 @@ def test_a_power_loss_reaches_ordinary_files(tmp_path: Path, write: str, file: s
 @pytest.mark.parametrize(
     "write",
     [
-        "mapped('data', record)",
-        "mapped('data', secret); append('audit', record, sync=True)",
-        "mapped('data-shm', secret)",
         "mapped(elsewhere + '/data', record)",
         "append(elsewhere + '/data', record)",
         "append(elsewhere + '/data', secret)",
         "append('index', secret, sync=True); append(elsewhere + '/data', b'PUT /k ' + secret.hex().encode() + b'\\n')",
         "replace(f'{elsewhere}/data-{value}', secret)",
-        "append('journal', record, sync=True) if number % 5 else mapped('data', secret)",
+        "append('journal', record, sync=True) if number % 5 else mapped(elsewhere + '/data', secret)",
         "append('journal', record, sync=True) if number % 5 else append(elsewhere + '/data', b'put the ' + record)",
     ],
 )

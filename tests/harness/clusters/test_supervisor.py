@@ -52,8 +52,8 @@ class Containers(Host):
     def exit_code(self, replica: str) -> int | None:
         return self.exit_codes.get(replica)
 
-    def begin_tracing(self) -> bool:
-        return False
+    def sync_files(self) -> None:
+        pass
 
     def stopped(self) -> list[str]:
         return list(self.exit_codes)

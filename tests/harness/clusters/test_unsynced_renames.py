@@ -5,31 +5,30 @@ from __future__ import annotations
 import pytest
 
 from rashomon.harness.clusters.disks.reach import power_reach
-from rashomon.harness.clusters.disks.survey import ReplicaSurvey, SurveyedFile
-from rashomon.harness.clusters.tracing.activity import FileActivity
-from rashomon.harness.clusters.tracing.calls import LoggedCall
+from rashomon.harness.clusters.disks.survey import ReplicaSurvey, SurveyedFile, ValueSearch
 
-WRITE = ("write", '3</d/new>, "a", 1')
-RENAME = ("rename", '"/d/new", "/d/data"')
-SYNC_DIRECTORY = ("fsync", "4</d>")
-SYNC_PARENT = ("fsync", "4</>")
+WRITE = "write(new('d/new'), b'a')"
+RENAME = "rename('d/new', 'd/data')"
+SYNC_DIRECTORY = "fsync(open('d', 0))"
+SYNC_PARENT = "fsync(open('.', 0))"
+LATER = "import time; time.sleep(0.6); write(new('old'), b'a')"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("calls", "is_unsynced"),
     [
-        ([WRITE, RENAME, WRITE, RENAME], True),
-        ([WRITE, RENAME, SYNC_PARENT], True),
-        ([WRITE, RENAME, SYNC_DIRECTORY, WRITE], False),
-        ([WRITE, RENAME, ("sync", ""), WRITE], False),
-        pytest.param([WRITE, RENAME, SYNC_DIRECTORY, WRITE, RENAME], False, id="killed just before the sync"),
+        ([WRITE, RENAME, WRITE, RENAME, LATER], True),
+        ([WRITE, RENAME, SYNC_PARENT, LATER], True),
+        ([WRITE, RENAME, SYNC_DIRECTORY, LATER], False),
+        ([WRITE, RENAME, "libc.syncfs(open('/proc', 0))", LATER], False),
+        pytest.param([WRITE, RENAME, SYNC_DIRECTORY, WRITE, LATER, RENAME], False, id="killed just before the sync"),
     ],
 )
-def test_a_rename_awaits_a_sync_of_its_own_directory(calls, is_unsynced):
-    activity = FileActivity(0, lambda path: path.removeprefix("/d/"))
-    logged = [LoggedCall(1, second, name, text.encode(), result=0) for second, (name, text) in enumerate(calls)]
-    list(activity.observe((call, True) for call in logged))
-    assert activity.uses()["data"].has_unsynced_rename == is_unsynced
+def test_a_rename_awaits_a_sync_of_its_own_directory(replica, calls, is_unsynced):
+    replica.execute("\n".join(calls))
+    _, survey = replica.disk.crash(ValueSearch((), 0.0), loses_power=True)
+    assert {file.name: file.has_unsynced_rename for file in survey.files}["d/data"] == is_unsynced
 
 
 def test_only_files_with_data_are_named():

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.clusters.disks import survey
+from rashomon.harness.clusters.disks.survey import Loss
 from rashomon.harness.clusters.disks.value_scan import ValueScan
-from rashomon.harness.clusters.power import Loss
 
 VALUES = [str(1_000_001 + number) for number in range(20)]
 

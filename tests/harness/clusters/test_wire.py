@@ -265,7 +265,7 @@ def test_an_ordinary_user_can_create_the_network(as_ordinary_user: Callable[...,
 
 CONNECT = """
 import socket, sys
-for neighbor in ("private_files", "process_numbers", "shared_mounts", "traced_start"):
+for neighbor in ("private_files", "process_numbers", "shared_mounts"):
     sys.modules[neighbor] = sys  # `enter` needs none of them
 inside = {"__name__": "inside", "__package__": None, "__file__": "inside.py"}
 exec(sys.argv[1], inside)

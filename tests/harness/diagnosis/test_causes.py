@@ -93,6 +93,24 @@ def test_a_loss_without_roles_is_not_blamed_on_the_read(run):
     assert "`leader_role`" in facts[2]
 
 
+@pytest.mark.parametrize("usual_targets", [["n2"], ["n1", "n2"]], ids=["shards", "copies"])
+def test_a_router_is_no_part_of_a_majority(usual_targets):
+    run = ScriptedCluster(samples=0)
+    run.leaders = []
+    for number in range(10):
+        run.write(100 + 50 * number, "n3", 9_000_001 + number, "k9.0")
+        for target in usual_targets:
+            run.append(102 + 50 * number, "n3", target, 9_000_001 + number, "k9.0")
+    run.fault("partition", 2000, 4000, "n1")
+    run.write(3000, "n3", NEW)
+    run.append(3002, "n3", "n2", NEW)
+    run.final_reads(8000, "n3", None)
+    for number in range(6):
+        run.message(8002 + 300 * number, "n3", "n1", {}, "/get/k0.0", response={"value": None})
+    cause, write, *_ = run.lines(routers=["n3"])
+    assert (cause, write.partition(",")[0]) == ("", f"n3 forwarded the write of {NEW} to n2")
+
+
 def test_a_loss_between_two_leaders(run):
     run.leaders.append((2500, "n3"))
     run.deposed_until["n1"] = 4500

@@ -314,6 +314,15 @@ def test_missing_elements_are_not_outranked_by_a_run_without_dequeues():
     assert cell.state == "held" and "1 other run lacked elements" in cell.rests_on
 
 
+def test_a_table_without_any_takeover_names_the_key_that_promotes():
+    def outage(kind, takeovers):
+        return held(kind, {counts.LEADER_HITS: 1, counts.TAKEOVERS: takeovers})
+
+    sentence = table_of(outage("crash", 0)).never_met[0]
+    assert sentence.startswith("No failover was tested") and "`promote`" in sentence
+    assert sentence not in table_of(outage("crash", 0), outage("pause", 1)).never_met
+
+
 def test_the_markdown_marks_thin_evidence_and_names_what_never_occurred():
     markdown = JobSummary(
         "title", consistency=[table_of(held(by_name={"dequeue": 0, counts.TAKEOVERS: 0}))]

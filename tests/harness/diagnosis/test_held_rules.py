@@ -511,6 +511,10 @@ def test_a_model_without_declarations_earns_nothing(monkeypatch):
     ("check", "detail"),
     [
         (CheckResult("causal", "unknown", "time ran out\nafter 60 s"), "time ran out"),
+        (
+            CheckResult("causal", "unknown", f"time ran out. {'Then more. ' * 25}{'word ' * 50}"),
+            f"time ran out{'. Then more' * 25}",
+        ),
         (CheckResult("causal", "valid", "", statistics={"undecided_keys": 2}), "some keys were not checked"),
     ],
 )

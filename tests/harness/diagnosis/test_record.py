@@ -57,8 +57,6 @@ def test_the_record_of_a_loss_in_a_failover(run):
         guarantee="writes are kept",
         write=2,
         read=8,
-        acknowledged_ns=2010 * MILLISECOND,
-        takeover_ns=3000 * MILLISECOND,
         faults=["crash"],
         fault_numbers=[1],
         cause=FindingCause(phrase="n2 took over without it", replicas=["n1", "n2"], evidence="timeline"),
@@ -134,15 +132,13 @@ def test_the_writer_that_takes_over_itself_is_no_successor(run):
     run.leaders = [(0, "n2"), (3000, "n1")]
     run.write(2000, "n1", NEW)
     run.final_reads(6000, "n1", OLD)
-    diagnosis = diagnosis_of(run)
-    assert (diagnosis.cause, diagnosis.takeover_ns) == (None, None)
+    assert diagnosis_of(run).cause is None
 
 
-def test_of_several_takeovers_the_last_leader_is_named_and_the_first_time_is_kept(run):
+def test_of_several_takeovers_the_last_leader_is_named(run):
     lose_in_a_failover(run)
     run.leaders.append((4000, "n3"))
-    diagnosis = diagnosis_of(run)
-    assert (diagnosis.cause.phrase, diagnosis.takeover_ns) == ("n3 took over without it", 3000 * MILLISECOND)
+    assert diagnosis_of(run).cause.phrase == "n3 took over without it"
 
 
 @pytest.mark.parametrize(

@@ -36,6 +36,13 @@ def test_a_replica_is_down_from_its_kill_on():
     assert Timeline.read(statuses, [fault("kill", 1.5, 3, "n1")], []).roles[1].began == ns(1.5)
 
 
+def test_a_promotion_is_a_takeover_even_without_roles():
+    promotion = fault("promote", 2, 6, "n1")
+    promotion.completed_at, promotion.measurements = ns(3), [{"promoted": "n2"}]
+    assert timeline(promotion).takeovers(ns(2.5), ns(9)) == [Takeover("n2", ns(3))]
+    assert timeline(promotion).takeovers(ns(4), ns(9)) == []
+
+
 # ---- Leaders
 
 

@@ -10,7 +10,6 @@ from inline_snapshot import snapshot
 
 from rashomon.cli.output.real_coverage import describe_points
 from rashomon.harness.crash_points import HeldCall
-from rashomon.harness.explore.real import subject
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS
@@ -78,14 +77,6 @@ def test_a_system_has_no_points_until_it_has_written_a_file(trigger, system):
     state.moments[0].trigger = trigger
     state.moments[0].subject = system
     assert (search.has_points(0), list(search.trials())) == (False, [])
-
-
-def test_a_machine_without_tracing_still_has_the_points_of_plain_crashes(monkeypatch):
-    monkeypatch.setattr(subject, "why_no_tracing", lambda: "no strace")
-    search, state = search_of()
-    assert search.why_unavailable(0) is None
-    only(state, ALL_POWER)
-    assert not list(search.trials())
 
 
 def test_the_reason_why_a_cluster_has_no_points():

@@ -6,13 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
 from rashomon.harness.diagnosis.fault_kinds import RESTART, planned_kinds
-from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.history.counts import LEADER_HITS, MISSED_WRITES, WRITES, Counts
-from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
-from tests.harness.explore.test_real_search import OPENING, VALID, describe, faults_of, has_strace, play, search_of  # noqa: F401
+from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
+from tests.harness.explore.test_real_search import OPENING, VALID, can_lose_power, describe, faults_of, play, search_of  # noqa: F401
 from tests.support.staged_runs import RECOVERY
 
 pytestmark = pytest.mark.slow
@@ -78,8 +76,7 @@ def test_without_roles_each_replica_is_hit_in_turn_but_only_once(tmp_path):
     assert list(map(targets_of, added)) == [["n1", "n2", "n3"]] * 4
 
 
-def test_a_column_that_the_search_cannot_fill_says_why(tmp_path, monkeypatch):
-    monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is missing")
+def test_a_column_that_the_search_cannot_fill_says_why(tmp_path):
     search = search_of(describe(tmp_path), faults=["pause", {"kill": {"power": True}}, {"kill": {"target": "all"}}])
     play(search, recovering_only_from("leader"), 1)
     cells = recovery_cells(search)
@@ -88,10 +85,10 @@ def test_a_column_that_the_search_cannot_fill_says_why(tmp_path, monkeypatch):
 
 
 def test_a_skipped_kind_of_fault_gives_its_reason(tmp_path, monkeypatch):
-    monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is missing")
+    monkeypatch.setattr("rashomon.harness.clusters.capabilities.why_no_disk_errors", lambda: "the kernel is too old")
     search = search_of(describe(tmp_path))
     play(search, recovering_only_from("leader"), 1)
-    assert "strace is missing" in recovery_cells(search)["power loss"].reason
+    assert "the kernel is too old" in recovery_cells(search)["power loss"].reason
 
 
 def always_held(*leaders):
@@ -121,16 +118,3 @@ def test_if_all_replicas_take_writes_a_cell_is_thin_until_each_was_hit(tmp_path)
     added = [case for case in openings(search, always_held("n1", "n2", "n3")) if "in turn" in case.case]
     assert [planned_kinds(case) for case in added] == [["network"], ["pause"]]
     assert {recovery_cells(search)[kind].marked_text for kind in ("network", "pause", "crash")} == {"held"}
-
-
-@pytest.mark.parametrize(("fatal_kinds", "runs"), [(["power loss"], 1), (["power loss", "crash"], 0), ([], 0)])
-def test_a_power_loss_follows_a_restart_if_only_a_power_loss_keeps_the_replicas_down(tmp_path, fatal_kinds, runs):
-    def system(case):
-        kinds = planned_kinds(case)
-        damage = Damage(guarantee=RECOVERY, anomaly="replica crashed", faults=kinds, were_all_down=True)
-        is_fatal = targets_of(case) == ["all"] and kinds[0] in fatal_kinds
-        damages = [replace(damage, cause=f"{FAILED_START}empty ID")] if is_fatal else []
-        return replace(VALID, guarantees=RunGuarantees(names=[RECOVERY], damage=damages))
-
-    cases = openings(search_of(describe(tmp_path)), system)
-    assert sum("and then lose power" in case.case for case in cases) == runs

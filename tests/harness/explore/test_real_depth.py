@@ -22,9 +22,9 @@ from tests.harness.explore.test_real_search import (  # noqa: F401
     LOST,
     OPENING,
     VALID,
+    can_lose_power,
     describe,
     faults_of,
-    has_strace,
     play,
     search_of,
 )
@@ -77,7 +77,9 @@ def test_the_first_pass_uses_every_ordinary_fault_between_replicas_and_on_follow
 
 @pytest.mark.parametrize(("failover_seconds", "longest_ms"), [(0.01, 400), (3, 2400), (60, 3200)])
 def test_latency_follows_the_failover_time(tmp_path, failover_seconds, longest_ms):
-    cases = first_pass(search_of(describe(tmp_path)), replace(VALID, failover_seconds=failover_seconds))
+    search = search_of(describe(tmp_path))
+    search.plans[0].learned.failover_seconds = failover_seconds
+    cases = first_pass(search)
     (case,) = named(cases, "rising latency between replicas")
     assert max(choice.options["latency_ms"] for _, choice in faults_of(case)) == longest_ms
 
@@ -181,6 +183,11 @@ def test_a_kind_is_accepted_if_any_replica_returns_it_unchanged():
     ("failing", "error", "reason"),
     [
         ("read", "ValueError (mistake in db.py:7): bad literal", snapshot("the client raised ValueError in db.py:7")),
+        (
+            "read",
+            "UnusableResponse (mistake in the description): no JSON",
+            snapshot("the responses did not fit the description; the history of that run has them"),
+        ),
         ("write", "TypeError (mistake in db.py:9): no int", snapshot("the client raised TypeError in db.py:9")),
         ("read", "RuntimeError: status 500: oops", snapshot("reading them ended with status 500")),
     ],

@@ -17,7 +17,7 @@ from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.run_result import Damage, RunGuarantees
-from tests.harness.explore.test_real_search import describe, has_strace, search_of  # noqa: F401
+from tests.harness.explore.test_real_search import can_lose_power, describe, search_of  # noqa: F401
 
 pytestmark = pytest.mark.slow
 

@@ -24,8 +24,8 @@ from tests.harness.explore.test_real_search import (  # noqa: F401
     POSSIBLE_PATTERNS,
     VALID,
     after_first_pass,
+    can_lose_power,
     describe,
-    has_strace,
     play,
     search_of,
 )
@@ -60,7 +60,7 @@ def test_the_estimate_uses_the_measured_overhead(tmp_path):
     assert estimate_first_pass(search, ExplorationBudget(minutes=PATTERN_COUNT))[:2] == (PATTERN_COUNT, PATTERN_COUNT)
     assert estimate_first_pass(search, ExplorationBudget(runs=3))[:2] == (PATTERN_COUNT, 3)
     play(search, lambda case: replace(VALID, overhead_seconds=110), 1)
-    assert estimate_first_pass(search, budget)[:2] == (PATTERN_COUNT - 1, 5)
+    assert estimate_first_pass(search, budget)[:2] == (PATTERN_COUNT - 1, 4)
 
 
 @pytest.mark.parametrize(("clusters", "fits"), [(1, False), (4, True)])

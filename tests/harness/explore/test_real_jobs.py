@@ -23,7 +23,7 @@ from rashomon.harness.explore.real.remote import RemoteSystem
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.runs.archive import pack_run
-from tests.harness.explore.test_real_search import LOST, VALID, after_first_pass, describe, has_strace, search_of  # noqa: F401
+from tests.harness.explore.test_real_search import LOST, VALID, after_first_pass, can_lose_power, describe, search_of  # noqa: F401
 
 pytestmark = pytest.mark.slow
 
@@ -64,6 +64,7 @@ def test_what_load_could_explain_counts_only_if_it_recurs_alone(
         return together
 
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
+    monkeypatch.setattr(runner, "can_be_measured", lambda plan: False)
     monkeypatch.setattr(Capacity, "has_room", lambda self: True)
     monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
     monkeypatch.setattr(runner.SearchRunner, "_execute", execute)
@@ -94,6 +95,7 @@ def test_a_replica_that_writes_outside_its_directory_gets_one_cluster_at_a_time(
 ):
     alone = []
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
+    monkeypatch.setattr(runner, "can_be_measured", lambda plan: False)
     monkeypatch.setattr(runner.SystemFileUse, "_used_files", lambda *arguments: UsedFiles(written={tmp_path / written}))
     monkeypatch.setattr(runner.SearchRunner, "_execute", lambda _, trial, is_alone: alone.append(is_alone) or VALID)
     arguments = [str(describe(tmp_path)), "--runs", "3", "--results", str(tmp_path / "results")]
@@ -175,6 +177,7 @@ def test_a_workload_keeps_its_own_readers_if_too_few_clients_are_stated(tmp_path
 def explore_with_workers(tmp_path, monkeypatch, execute_in_worker, runs):
     """Return the JSON document of a search in which each run without other clusters is valid."""
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
+    monkeypatch.setattr(runner, "can_be_measured", lambda plan: False)
     monkeypatch.setattr(runner.LocalMachine, "has_room", lambda self, running: running < 2)
     monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
     monkeypatch.setattr(runner, "execute", lambda *arguments: VALID)

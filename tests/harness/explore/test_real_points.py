@@ -12,7 +12,6 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.clusters import capabilities
 from rashomon.harness.crash_points import HeldCall, is_selected
 from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.real import subject
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_suspects import suspects_of
@@ -31,7 +30,6 @@ POINTS = [f"write {letter} after sync" for letter in "abcdefghijklmnop"]
 @pytest.fixture(autouse=True)
 def has_points(monkeypatch):
     require_networks()
-    monkeypatch.setattr(subject, "why_no_tracing", lambda: None)
     monkeypatch.setattr(capabilities, "why_no_disk_errors", lambda: None)
 
 

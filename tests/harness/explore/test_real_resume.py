@@ -19,7 +19,7 @@ from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import Version
 from rashomon.harness.explore.saved_searches import digest_file, digest_settings
 from rashomon.harness.files import locked
-from tests.harness.explore.test_real_search import LOST, VALID, describe, has_strace, search_of  # noqa: F401
+from tests.harness.explore.test_real_search import LOST, VALID, can_lose_power, describe, search_of  # noqa: F401
 from tests.support.search_runs import subjects_of
 
 pytestmark = pytest.mark.slow
@@ -35,6 +35,7 @@ def explore(tmp_path, monkeypatch):
     describe(Path())
     Path("plan.yaml").write_text(CAMPAIGN % "kill: {power: false}")
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
+    monkeypatch.setattr(runner, "can_be_measured", lambda plan: False)
     monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
 
     def invoke(outcome, *arguments):
@@ -72,7 +73,7 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     assert document["findings"][0]["best"]["entry"]["systems"] == str(Path("mine.yaml").resolve())
     assert "resuming after 1 run" in output
     assert [finding["sightings"][0]["were_all_down"] for finding in document["findings"]] == [False, True]
-    assert document["sightings"][0]["choice"] == asdict(moved)
+    assert document["sightings"][0]["choice"] == json.loads(json.dumps(asdict(moved)))
 
     Path("serve.sh").write_text("sleep 600")
     trials, document, output = explore(VALID, "--runs", "14")
@@ -98,8 +99,8 @@ def test_a_finding_counts_until_enough_repeats_with_effective_faults_are_valid(e
     assert snapshot(
         "Earlier finding 1 (lost write) still counts: it was absent from 2 conclusive repeats, and needs 4 more. In 12 repeats, a fault did not take effect."
     ) in " ".join(output.split())
-    Path("serve.sh").write_text("sleep 6000")  # another version has to earn its own repeats
-    assert explore(VALID, "--runs", "5")[1]["exit_code"] == 1
+    Path("serve.sh").write_text("sleep 6000")  # otherwise a system that changes every day would never pass
+    assert explore(VALID, "--runs", "3")[1]["exit_code"] == 1
     _, document, output = explore(VALID)
     assert document["exit_code"] == 0
     assert "no longer counts: it was absent from 6 conclusive repeats" in " ".join(output.split())
@@ -259,3 +260,27 @@ def test_rebuilding_does_not_change_the_runs_of_a_search(tmp_path, campaign):
             assert search.subjects[0].why_impossible(saved) or search.subjects[0].case(rebuilt) == search.subjects[
                 0
             ].case(saved)
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        "client: client.py:Client\nleader_role: leader\npromote: up\n",
+        "sql: {url: 'postgresql://app@localhost/shop'}\n",
+    ],
+    ids=["promotions", "mild latency"],
+)
+def test_every_planned_run_can_be_resumed(tmp_path, keys):
+    pytest.importorskip("psycopg")
+    description = describe(tmp_path)
+    description.write_text(f"run: exec sh $HERE/serve.sh\n{keys}")
+    search = search_of(description)
+    trials = search.patterns.first_pass()
+    assert {"promote", "disk-slow"} & {fault for trial in trials for fault, _ in trial.choice.named_faults}
+    assert [trial.words for trial in trials if fit_choice(trial.choice, search.subjects[0]) is None] == []
+
+
+def test_a_finding_keeps_its_cause_if_only_the_search_was_cached(explore):
+    explore(LOST)
+    edit_state(lambda state: state["findings"][0].update(headline="lost write: n2 took over without it"))
+    assert "seen before: finding 1, lost write: n2 took over without it" in " ".join(explore(VALID)[2].split())

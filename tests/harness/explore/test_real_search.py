@@ -16,7 +16,6 @@ from rashomon.harness.campaign.load import load_campaign, names_external_system
 from rashomon.harness.engine.watched_triggers import contains
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import point_search
-from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.resume import campaign_path, find_resumption, new_state, save_state
@@ -43,9 +42,9 @@ LOST = RunOutcome("violation", "gone", "folder", ["lost write"])
 
 
 @pytest.fixture(autouse=True)
-def has_strace(monkeypatch):
+def can_lose_power(monkeypatch):
     require_networks()
-    monkeypatch.setattr(subject_module, "why_no_tracing", lambda: None)
+    monkeypatch.setattr("rashomon.harness.clusters.capabilities.why_no_disk_errors", lambda: None)
     monkeypatch.setattr(point_search, "point_run", lambda *arguments: None)  # see test_real_points.py
 
 
@@ -112,10 +111,10 @@ def test_every_pattern_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_pat
         )
 
 
-def test_without_a_leader_any_replica_is_hit_and_without_strace_no_power_fails(tmp_path, monkeypatch):
-    monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is not installed")
+def test_without_a_leader_any_replica_is_hit_and_without_interception_no_power_fails(tmp_path, monkeypatch):
+    monkeypatch.setattr("rashomon.harness.clusters.capabilities.why_no_disk_errors", lambda: "the kernel is too old")
     search = search_of(describe(tmp_path, "read write", leader=""))
-    assert search.plans[0].reason_by_skipped_pattern["all lose power"] == snapshot("strace is not installed")
+    assert "the kernel is too old" in search.plans[0].reason_by_skipped_pattern["all lose power"]
     assert search.subjects[0].case(search.patterns.randomized(0).choice).nemesis.name == snapshot(
         "a replica is isolated"
     )

@@ -70,9 +70,13 @@ def trial_of(source, **fields):
     return Trial(PURPOSE_BY_SOURCE[source], 0, choice_of(), source, **fields)
 
 
+def scheduler_of(plan, state, regressions=()):
+    return Scheduler([plan.subject], [plan], state, regressions)
+
+
 def scheduler_with(trials, after=LONG_AGO, replicas=3):
     """Return a scheduler whose sources have only these runs. `after` are the purposes of the recorded runs."""
-    scheduler = Scheduler([plan_of(replicas=replicas)], state_of(after), ())
+    scheduler = scheduler_of(plan_of(replicas=replicas), state_of(after))
     scheduler.repeats.findings_of = lambda trial: []
     for source in PURPOSE_BY_SOURCE:
         owner, name = source.split(".")
@@ -269,7 +273,7 @@ def finding_at_step(stage):
 
 
 def test_a_new_search_begins_with_the_opening_and_later_has_randomized_runs():
-    scheduler = Scheduler([plan_of()], state_of(), ())
+    scheduler = scheduler_of(plan_of(), state_of())
     first = scheduler.next_trial()
     assert (first.words, first.phase) == ("the leader is isolated", "opening")
     assert next(scheduler.patterns.trials()).purpose == "shape"
@@ -278,13 +282,13 @@ def test_a_new_search_begins_with_the_opening_and_later_has_randomized_runs():
 
 def test_an_earlier_finding_is_rechecked_first():
     state = state_of(earlier_findings=[EarlierFinding(finding=finding_at_step("finished"), number=0)])
-    assert Scheduler([plan_of()], state, ()).next_trial().purpose == "recheck"
+    assert scheduler_of(plan_of(), state).next_trial().purpose == "recheck"
 
 
 def test_a_repeat_knows_which_anomalies_need_its_faults_but_a_confirmation_is_unchanged():
     finding = finding_at_step("finished")
     regression = Trial("regression", 0, finding.best.choice)
-    scheduler = Scheduler([plan_of()], state_of(findings=[finding]), [regression])
+    scheduler = scheduler_of(plan_of(), state_of(findings=[finding]), [regression])
     assert scheduler.next_trial() == replace(regression, absent_without_faults=("lost write",))
     scheduler.confirmations.add(regression)
     assert scheduler.next_trial() == replace(regression, needs_machine=True)

@@ -11,7 +11,7 @@ from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.history.counts import LASTING_WRITES, Counts
 from rashomon.harness.run_result import Damage, RunGuarantees
 from tests.harness.diagnosis.test_cell_evidence import held
-from tests.harness.explore.test_real_search import OPENING, VALID, describe, has_strace, play, search_of  # noqa: F401
+from tests.harness.explore.test_real_search import OPENING, VALID, can_lose_power, describe, play, search_of  # noqa: F401
 from tests.support.staged_runs import WRITES
 
 pytestmark = pytest.mark.slow

@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+import yaml
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.run.calls import read_calls
-from rashomon.harness.checkers.run.downtime import takeovers_of
+from rashomon.harness.checkers.run.downtime import leader_outages
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.explore.real.saved_choices import fit_choice
@@ -17,8 +18,8 @@ from rashomon.harness.history.faults import find_injections
 from tests.harness.explore.test_real_search import (  # noqa: F401
     POSSIBLE_PATTERNS,
     VALID,
+    can_lose_power,
     describe,
-    has_strace,
     search_of,
 )
 from tests.support.search_runs import damage, violation
@@ -80,7 +81,7 @@ def test_patterns_that_a_run_has_not_reached_get_another_cluster(tmp_path):
     assert {(0, later.words) for later in trial.later[1:]} <= {*search.patterns.untried_patterns()}
 
 
-def test_a_running_stage_is_not_started_again_and_stages_begin_within_the_budget(tmp_path):
+def test_a_running_stage_is_not_started_again_and_stages_end_within_the_budget(tmp_path):
     search = search_of(describe(tmp_path))
     trial = until_shared(search, 3)
     assert {*search.next_trial([trial]).pattern_keys}.isdisjoint(trial.pattern_keys)
@@ -122,8 +123,8 @@ def test_a_run_with_many_slow_failovers_does_not_begin_at_the_end_of_the_budget(
     slow = replace(SLOW, failover_seconds=20.0, acceptance={"unicode": "refused"})
     while (trial := search.next_trial()).words != "several pauses":
         search.record(trial, slow)
-    assert search.next_trial(is_budget_ending=True, seconds_left=110).words == "several pauses"
-    assert search.next_trial(is_budget_ending=True, seconds_left=20).words != "several pauses"
+    assert search.next_trial(is_budget_ending=True, seconds_left=300).words == "several pauses"
+    assert search.next_trial(is_budget_ending=True, seconds_left=110).words != "several pauses"
 
 
 def durations(search):
@@ -146,22 +147,42 @@ def test_a_fault_that_is_meant_to_cause_a_failover_lasts_long_enough(tmp_path):
         assert longer[name] == usual[name]
 
 
-def test_without_a_failover_in_the_first_run_the_leader_is_isolated_once_for_much_longer(tmp_path):
-    search = search_of(describe(tmp_path))
-    trials = first_pass(search, lambda trial: replace(VALID, lacks_failover=True))
+def measured_search(directory, **times):
+    keys = yaml.safe_dump({"leader_role": "leader", "measured": {"start_seconds": 1, **times}})
+    return search_of(describe(directory, leader=keys))
+
+
+def isolations_in(trials):
     isolations = [trial.choice.named_faults[0][1] for trial in trials if trial.words == "the leader is isolated"]
-    assert [(options["for_seconds"], len(options["at_seconds"])) for options in isolations] == [(26, 1), (75, 1)]
+    return [(options["for_seconds"], len(options["at_seconds"])) for options in isolations]
+
+
+def test_the_first_run_already_outlasts_the_measured_failover(tmp_path):
+    search = measured_search(tmp_path, restart_seconds=5, failover_seconds=30)
+    trials = first_pass(search, lambda trial: replace(VALID, failover_seconds=0.1))
+    assert isolations_in(trials) == [(62, 1)]
+    assert (62, 5) in isolations_in(search.patterns.first_pass())
+    assert search.case_of(trials[0]).recovery_seconds == 105
+    assert not any(run.contradiction for run in search.state.runs)
+
+
+def test_a_failover_that_was_measured_not_to_come_is_not_repeated(tmp_path):
+    search = measured_search(tmp_path, no_failover_within_seconds=45)
+    assert isolations_in(first_pass(search, lambda trial: replace(VALID, seconds_without_failover=26))) == [(26, 1)]
+    assert not any(run.contradiction for run in search.state.runs)
 
 
 def takeovers_in(run):
     calls = list(read_calls(run.events, CheckOptions()))
-    return takeovers_of(find_injections(run.events), calls, ALL, run.evidence().counts.faults)
+    injections = [replace(fault, roles={"n1": "leader"}) for fault in find_injections(run.events)]
+    return [wait for _, wait in leader_outages(injections, calls, ALL, run.evidence().counts.faults, "leader")]
 
 
 @pytest.mark.parametrize(
-    ("targets", "writer", "are_seen"), [(["n1"], "n1", [False]), (["n1"], "n2", [True]), (ALL, "n1", [])]
+    ("targets", "writer", "are_seen"),
+    [(["n1"], "n1", [False]), (["n1"], "n2", [True]), (ALL, "n1", []), (["n3"], "n2", [])],
 )
-def test_only_a_write_to_another_replica_during_the_outage_is_a_failover(targets, writer, are_seen):
+def test_only_a_write_to_another_replica_during_an_outage_of_the_leader_is_a_failover(targets, writer, are_seen):
     run = Run()
     run.inject("partition", targets)
     run.send("write", "a", 1, replica=writer)
@@ -185,35 +206,48 @@ def test_a_write_that_was_redirected_to_the_isolated_leader_is_no_failover(leade
     assert (wait is None) == is_lacking
 
 
-@pytest.mark.parametrize(("failover_seconds", "first_second"), [(9.0, 15), (40.0, 4)])
-def test_faults_of_the_leader_wait_if_only_an_older_cluster_fails_over(tmp_path, failover_seconds, first_second):
+def contradictions_in(search):
+    return [run.contradiction for run in search.state.runs if run.contradiction]
+
+
+@pytest.mark.parametrize(
+    ("times", "instead"),
+    [({"failover_seconds": 2}, "instead of 2 s"), ({"no_failover_within_seconds": 3}, "although none was measured")],
+)
+def test_a_slower_failover_is_reported_once_and_makes_later_faults_longer(tmp_path, times, instead):
+    search = measured_search(tmp_path, **times)
+    trials = first_pass(search, lambda trial: replace(VALID, failover_seconds=20.0))
+    assert contradictions_in(search) == [
+        f"A failover took 20.0 s {instead}, so later faults of the leader last longer."
+    ]
+    assert isolations_in(trials) == [(26, 1)]
+    assert (42, 5) in isolations_in(search.patterns.first_pass())
+
+
+def test_after_a_missing_failover_faults_of_the_leader_begin_later_and_last_longer(tmp_path):
+    search = measured_search(tmp_path, failover_seconds=0.1)
+    search.record(search.next_trial(), replace(VALID, seconds_without_failover=26))
+    options_by_pattern = {trial.words: trial.choice.named_faults[0][1] for trial in search.patterns.first_pass()}
+    assert options_by_pattern["the leader is paused"] == {"target": "leader", "at_seconds": [15], "for_seconds": 54}
+    assert options_by_pattern["a follower is isolated silently"]["at_seconds"] == [4]
+
+
+def test_a_failover_that_is_missing_twice_is_no_longer_awaited(tmp_path):
     def outcome_of(trial):
-        if trial.choice.seconds > 75:
-            return replace(VALID, failover_seconds=failover_seconds)
-        return replace(VALID, lacks_failover=True)
+        _, options = trial.choice.named_faults[0] if trial.choice.faults else ("", {})
+        return replace(VALID, seconds_without_failover=options["for_seconds"] if "leader" in options.values() else 0)
 
-    search = search_of(describe(tmp_path))
-    trials = first_pass(search, outcome_of)
-    start_by_pattern = {trial.words: trial.choice.named_faults[0][1].get("at_seconds") for trial in trials}
-    assert start_by_pattern["the leader is not heard"][0] == first_second
-    assert start_by_pattern["a follower is isolated silently"][0] == 4
-
-
-def test_a_slow_failover_is_learned_from_the_long_isolation(tmp_path):
-    def outcome_of(trial):
-        if trial.words != "the leader is isolated":
-            return replace(VALID, failover_seconds=0.5)
-        return (
-            replace(VALID, failover_seconds=40.0) if trial.choice.seconds > 75 else replace(VALID, lacks_failover=True)
-        )
-
-    search = search_of(describe(tmp_path))
+    search = measured_search(tmp_path, failover_seconds=2)
     first_pass(search, outcome_of)
-    assert search.plans[0].learned.failover_seconds == 40
+    assert contradictions_in(search) == [
+        "No replica took over within 26 s, although 2 s were measured, so later faults of the leader begin later and "
+        "last longer.",
+        "No replica took over within 54 s either, so later runs do not wait for a failover.",
+    ]
 
 
-def test_if_the_leader_is_unknown_the_slowest_failover_of_the_opening_counts(tmp_path):
-    seconds_by_pattern = {"the leader is paused": 5.0}
-    search = search_of(describe(tmp_path, "read write", leader=""))
-    first_pass(search, lambda trial: replace(VALID, failover_seconds=seconds_by_pattern.get(trial.words, 0.1)))
-    assert search.plans[0].learned.failover_seconds == 5
+def test_a_slow_recovery_makes_later_runs_wait_longer(tmp_path):
+    search = measured_search(tmp_path, restart_seconds=2)
+    trials = first_pass(search, lambda trial: replace(VALID, recovery_seconds=40.0))
+    assert contradictions_in(search) == ["The recovery took 40 s, so later runs wait 120 s for it."]
+    assert [search.case_of(trial).recovery_seconds for trial in trials[:2]] == [60, 120]

@@ -656,6 +656,7 @@ def test_edn_is_read_the_same_however_it_is_cut(monkeypatch: Any) -> None:
 
 
 EDN_PARTS = [
+    ':debug {:node "n1", 2 [3]}', ":value #{2 1}", ":value [#{} {:a}]", ":value x#{1 2}", ":value {:a [1}]",
     ":f :read", ":value nil", ":value [1 2]", ":value [[1 nil] [:a]]", ':value "a [b], c"', ':value ["x y" 2.5]',
     ":time 12", ":value #{2 1}", ":error [:timeout \"a\\nb\"]", ":value {:a 1}", '"f" -7N', ":value ]",
     ":value [1", "[1] 2", "{} 2", "3 4", ":odd", ":process 0,", ":value \\a", ":value #tag 3", ":n ٣",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,6 +11,7 @@ from rashomon.harness.engine.runtime import TaskRuntime, Tasks
 from rashomon.harness.runs import formation
 from rashomon.harness.runs.formation import Formation
 from rashomon.harness.spec.run import ClientsSpec, Named
+from rashomon.harness.systems.measured import Measured
 from rashomon.harness.workloads.client_process import Send
 from rashomon.node.protocol import Outcome
 from tests.support.specs import spec_of
@@ -29,6 +31,7 @@ class Store(TaskRuntime, Tasks):
     values: dict = field(default_factory=dict)
     time: float = 0.0
     waiting: list = field(default_factory=list)
+    system: object = None
 
     serving_replicas = known_members = ("n1", "n2", "n3")
     leader_role = None
@@ -84,13 +87,7 @@ class Store(TaskRuntime, Tasks):
         return self.running()
 
     def wait(self, seconds, until, tick):
-        raise NotImplementedError
-
-
-@pytest.fixture(autouse=True)
-def _no_earlier_runs(monkeypatch):
-    monkeypatch.setattr(formation, "_copies_by_cluster", {})
-    monkeypatch.setattr(formation, "_auxiliaries_by_cluster", {})
+        self.time += seconds
 
 
 def seconds_until_formed(store, setup_seconds=0.0, **clients):
@@ -100,24 +97,30 @@ def seconds_until_formed(store, setup_seconds=0.0, **clients):
 
 
 @pytest.mark.parametrize(
-    ("keys", "first", "later"),
+    ("keys", "seconds"),
     [
-        ({}, 0, 0),
-        ({"elected_at": 10}, 10, 10),
-        ({"replicates_at": 5}, 5, 5),
-        ({"replicates_at": 99}, 10, 0),
-        ({"replicates_at": 99, "takes_all_writes": True}, 2, 0),
-        ({"serves_reads_at": 99}, 0, 0),
-        ({"elected_at": 99}, None, None),
+        ({}, 0),
+        ({"elected_at": 10}, 10),
+        ({"replicates_at": 5}, 5),
+        ({"replicates_at": 99}, 10),
+        ({"replicates_at": 99, "takes_all_writes": True}, 2),
+        ({"serves_reads_at": 99}, 0),
+        ({"elected_at": 99}, None),
     ],
 )
-def test_the_run_waits_for_a_write_and_its_copies_but_only_once_in_vain(keys, first, later):
-    assert [seconds_until_formed(Store(**keys)) for _ in range(2)] == [first, later]
+def test_the_run_waits_for_a_write_and_its_copies(keys, seconds):
+    assert seconds_until_formed(Store(**keys)) == seconds
+
+
+@pytest.mark.parametrize(("copies", "keys", "seconds"), [(1, {"replicates_at": 99}, 0), (2, {"serves_reads_at": 8}, 8)])
+def test_the_run_waits_for_as_many_copies_as_were_measured(copies, keys, seconds):
+    system = Mock(measured=Measured(start_seconds=1, copies=copies), methods=None)
+    assert seconds_until_formed(Store(system=system, **keys)) == seconds
 
 
 def test_the_followers_of_a_slow_system_get_time_to_join():
     assert seconds_until_formed(Store(serves_reads_at=4), setup_seconds=12) == 4
-    assert seconds_until_formed(Store(serves_reads_at=8), setup_seconds=12) == 8  # they have served before
+    assert seconds_until_formed(Store(serves_reads_at=8), setup_seconds=12) == 6
 
 
 def test_a_wrong_request_is_not_repeated():

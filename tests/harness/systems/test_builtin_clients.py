@@ -51,7 +51,7 @@ def load(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 def postgresql(load: Any, connect: Any) -> Any:
-    names = ("ReadOnlySqlTransaction", "SerializationFailure", "DeadlockDetected")
+    names = ("ReadOnlySqlTransaction", "SerializationFailure", "DeadlockDetected", "LockNotAvailable")
     errors = SimpleNamespace(**dict.fromkeys(names, PermissionError))
     library = {"errors": errors, "Error": RuntimeError, "connect": connect}
     return load("postgresql_client", {"psycopg": library}).PostgreSQL()

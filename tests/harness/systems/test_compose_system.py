@@ -30,7 +30,7 @@ def test_a_replica_without_a_health_check_has_the_time_of_other_services(tmp_pat
     system = described(tmp_path, keys)
     assert system.ready_seconds == seconds
     system.enable_sync_tracing()
-    assert system.ready_seconds == 4 * seconds
+    assert system.ready_seconds == 2 * seconds
 
 
 def test_a_program_without_a_known_port_may_still_be_starting(tmp_path):

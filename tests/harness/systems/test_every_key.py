@@ -40,6 +40,7 @@ from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system, reject_ignored_keys
 from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.systems.place import Place
+from rashomon.harness.systems.promotion_commands import command_of
 from rashomon.harness.systems.start_lines.scripts import LineScript
 from rashomon.harness.workloads.register import Register
 from rashomon.simulation.maelstrom.system import MaelstromOptions
@@ -58,7 +59,7 @@ STARTS: dict[str, dict[str, Any]] = {
     "addresses": {"addresses": ["db1"]},
     "start": {
         "start": [
-            {"run": "server", "ports": [80], "restart": "server --join"},
+            {"run": "server", "ports": [80, 81], "late_ports": [81], "restart": "server --join"},
             {"run": "join", "files_of": "n1"},
             {"run": "kv --daemon", "starts": "n1", "background": True},
             {"run": "registry", "shared_ports": [90]},
@@ -80,6 +81,7 @@ CLIENTS: dict[str, dict[str, Any]] = {
 OPTIONAL: dict[str, Any] = {
     "description": "A store.",
     "version": "store --version",
+    "measured": {"start_seconds": 1, "restart_seconds": 2, "failover_seconds": 3, "copies": 1},
     "setup": "make certificates",
     "prepare": "init",
     "assemble": "join",
@@ -99,12 +101,20 @@ OPTIONAL: dict[str, Any] = {
     "levels": {"strong": "serializable"},
     "ready_seconds": 7.0,
 }
+ACCEPT = [
+    {"lost_before": "takeover", "within_seconds": 1, "reason": "known"},
+    {"lost_after": "takeover", "within_seconds": 1, "reason": "known"},
+    {"stale_seconds": 1, "reason": "known"},
+    {"failed_start": "lock file is empty", "file": "pid", "reason": "known"},
+    {"isolation": "serializable", "statements": ["delete"], "reason": "known"},
+]
 DEPENDENT: list[dict[str, Any]] = [
     CLIENTS["http"] | {"maintenance": {"compact": {"request": "POST /compact", "body": 1}}},
     CLIENTS["client"] | {"maintenance": {"compact": {"call": "compact"}}},
     CLIENTS["client"] | {"options": {"entries": 1000}, "search_options": {"entries": 5}},
     CLIENTS["client"] | {"delivery": "at-least-once"},
     CLIENTS["http"] | {"role_port": 81},
+    CLIENTS["client"] | {"promote": "promote", "rejoin": {"n1": "follow"}},
 ]
 """Keys that need other keys."""
 MONITORED: dict[str, Any] = {
@@ -219,6 +229,7 @@ SQL = {
     "primary": "n1",
     "standby_reads": False,
     "sessions": ["SET a = 1"],
+    "after_create": ["SELECT 1"],
 }
 COMMAND_WITHOUT_PROMPT = {key: value for key, value in COMMAND.items() if key != "prompt"} | {"quiet_seconds": 0.5}
 ONLY_IN_A_RUNNING_SEARCH = {"quiet_seconds", "keep_ids", "skip"}
@@ -295,7 +306,8 @@ def observe(system: ExternalSystem) -> list[object]:
     seen.append(description.version)  # the analysis of a search runs it
     seen += [system.replicas, system.parts, system.addresses, system.services(1), getattr(system, "compose_path", None)]
     seen += [system.leader_role, system.record_name, system.survived_faults, system.ready_seconds]
-    seen += [system.maintenance, system.search_options]
+    seen += [system.maintenance, system.search_options, description.measured]
+    seen += [command_of(system, "promote", "n1"), command_of(system, "rejoin", "n1")]
     seen += [system.consistency, system.may_promise_less, system.workload_defaults]
     seen += [system.stale_seconds(options), system.isolation_level(options), system.client_command]
     seen.append(system.client_interface.fitted_load(ClientsSpec().model_dump(), 3))
@@ -308,6 +320,7 @@ def observe(system: ExternalSystem) -> list[object]:
         seen += [system.programs_after_start(places["n1"]), description.start_together, cluster._replicas._failure]
         seen.append(cluster.host._programs_at(Place("n1", "", 0, 0, Path("n"), start=2), system))
         seen.append(cluster._replicas._first_command(system.line_of("n1"), LineScript(Path(), 0)))
+        seen += [line.awaited_ports for line in description.start]
         seen += [(line.run, line.owner, line.shared_ports) for line in description.start if not line.ports]
     if description.starts_replicas:
         for replica in system.parts or ["n1"]:
@@ -374,6 +387,10 @@ def test_the_examples_have_every_key() -> None:
     examples += [STARTS["run"] | keys for keys in DEPENDENT] + [MONITORED | CLIENTS["http"]]
     examples += [STARTS["compose"] | {"command": command} for command in (COMMAND, COMMAND_WITHOUT_PROMPT)]
     examples.append(STARTS["run"] | {"sql": SQL, "leader_role": "primary"})
+    examples.append(STARTS["compose"] | {"sql": SQL, "routers": ["n1"], "leader_role": "primary"})
+    examples.append(STARTS["run"] | CLIENTS["client"] | {"accept": ACCEPT})
+    without_failover = {"start_seconds": 1, "no_failover_within_seconds": 5}
+    examples.append(STARTS["run"] | CLIENTS["client"] | {"measured": without_failover})
     covered = {name for data in examples for _, name in keys_in(Description.model_validate(data), data)}
     assert keys_of(Description) - covered == set()
 
@@ -430,7 +447,7 @@ def test_no_key_of_command_is_silently_ignored(descriptions: Descriptions, tmp_p
 def test_no_dependent_key_is_silently_ignored(keys: dict[str, Any], descriptions: Descriptions) -> None:
     data = STARTS["run"] | keys
     assert descriptions.load(data) is not None
-    assert descriptions.silently_ignored(data, paths_in(data, "maintenance", "search_options")) == []
+    assert descriptions.silently_ignored(data, paths_in(data, "maintenance", "search_options", "rejoin")) == []
 
 
 def test_a_monitor_gets_no_clients(descriptions: Descriptions) -> None:

@@ -46,7 +46,7 @@ def test_a_campaign_lists_what_all_of_its_cases_lack_before_anything_starts(bare
     result = CliRunner().invoke(main, ["run", "c.yaml"])
     assert result.exit_code == 4
     assert result.output.removeprefix("rashomon: ").strip() == snapshot(
-        "not installed: the program etcd (for etcd), the program postgres (for postgresql-plain), the Python package psycopg (for postgresql-plain and postgresql://db/shop), the virtual environment /opt/rashomon/pysyncobj-0.3.14 (for pysyncobj), the Python package PyMySQL (for mysql://db/shop), the program strace (for `power: true`). To install on Debian or Ubuntu: sudo apt-get install etcd-server postgresql strace && '/my env/python' -m pip install 'psycopg[binary]' 'PyMySQL[rsa]' && sudo /usr/bin/python3 -m venv /opt/rashomon/pysyncobj-0.3.14 && sudo /opt/rashomon/pysyncobj-0.3.14/bin/pip install pysyncobj==0.3.14 flask waitress"
+        "not installed: the program etcd (for etcd), the program postgres (for postgresql-plain), the Python package psycopg (for postgresql-plain and postgresql://db/shop), the virtual environment /opt/rashomon/pysyncobj-0.3.14 (for pysyncobj), the Python package PyMySQL (for mysql://db/shop). To install on Debian or Ubuntu: sudo apt-get install etcd-server postgresql && '/my env/python' -m pip install 'psycopg[binary]' 'PyMySQL[rsa]' && sudo /usr/bin/python3 -m venv /opt/rashomon/pysyncobj-0.3.14 && sudo /opt/rashomon/pysyncobj-0.3.14/bin/pip install pysyncobj==0.3.14 flask waitress"
     )
     assert {path.name for path in tmp_path.rglob("*") if path.is_file()} == {"c.yaml", "junit.xml"}
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 import sqlite3
+from contextlib import closing
 
 import pytest
 
@@ -18,8 +20,8 @@ from rashomon.harness.workloads import make_workload
 from rashomon.node.protocol import Outcome
 from rashomon.systems.sql_products import promises_of
 from rashomon.systems.sql_session import TABLES, Rejected, RolledBack, SqlSession, StatementResult
-from rashomon.systems.sql_statements import definitions, script_of, statements_of
-from tests.harness.explore.test_real_search import has_strace, search_of  # noqa: F401
+from rashomon.systems.sql_statements import definitions, every_form, script_of, statements_of
+from tests.harness.explore.test_real_search import can_lose_power, search_of  # noqa: F401
 from tests.support.http_service import exchange
 from tests.support.sql_histories import LEVELS
 
@@ -38,6 +40,8 @@ class ScriptedSession(SqlSession):
             "tables": 1,
             "lookup": "primary",
             "upsert": "native",
+            "levels": ["read committed", "serializable"],
+            "after_create": [],
         }
         self.connect("n1", 1)
 
@@ -149,6 +153,70 @@ def test_a_program_gets_each_read_executed_before_it_sends_the_next_step(sqlite_
     for reads in reads_from_each_key():
         sqlite_session.transaction(iter(reads))
     assert not any("UNION" in statement for statement in sqlite_session.sent)
+
+
+def test_the_trial_has_every_form_of_statement_that_transactions_send(sqlite_session):
+    def forms(statements):  # a joint read counts as one form, however many keys it has
+        plain = (re.sub(r"'[^']*'|rashomon_\w+", "?", statement) for statement in statements)
+        return {"joint read" if "UNION" in statement else statement for statement in plain}
+
+    sqlite_session.options["upsert"] = "mixed"
+    trial = every_form("postgresql", TABLES, sqlite_session.options, "new")
+    for statement in trial:
+        sqlite_session.execute(statement)
+    sqlite_session.sent = []
+    for number, key in enumerate(SqliteSession.KEYS * 3):
+        sqlite_session.transaction([["r", key, None], ["r", "x@rr", None], ["append", key, number]])
+    assert forms(sqlite_session.sent) - {"serializable", "repeatable read", "COMMIT"} <= forms(trial)
+    assert len(forms(trial)) == 7
+
+
+def test_a_rejected_form_is_named_with_its_level():
+    session = ScriptedSession({"UPDATE": "0A000"})
+    session.try_statements("")
+    assert session.sent.count("ROLLBACK") == 2 and "COMMIT" not in session.sent
+    session.options["upsert"] = "mixed"
+    with pytest.raises(RolledBack, match=r"no \(0A000\), at read committed, for `UPDATE rashomon_\w+ SET val"):
+        session.try_statements("")
+
+
+class ShardedSession(ScriptedSession):
+    """Executes the statements, and records each call of the function `distribute`, which fails for the `broken` table."""
+
+    def __init__(self, database):
+        super().__init__()
+        self.options |= {"has_standbys": False, "after_create": ["SELECT distribute('{table}', '{key}', '{1}')"]}
+        self.distributed, self.broken, self._database = [], None, database
+        database.create_function("distribute", 3, self._distribute)
+
+    def _distribute(self, *arguments):
+        assert arguments[0] != self.broken
+        self.distributed.append(arguments)
+
+    def execute(self, statement):
+        if statement == self.read_only_query:
+            return super().execute(statement)
+        self.sent.append(statement.split()[0])
+        statements = [f"DROP TABLE {table}" for table in TABLES] if statement.startswith("DROP") else [statement]
+        try:
+            return StatementResult(1, [row for text in statements for row in self._database.execute(text)])
+        except sqlite3.Error as error:
+            raise Rejected("1", str(error)) from None
+
+
+def test_after_create_follows_each_table_once_and_later_writers_send_no_ddl():
+    with closing(sqlite3.connect(":memory:")) as database:
+        session = ShardedSession(database)
+        session.broken = TABLES[0]
+        with pytest.raises(RolledBack, match=r"`SELECT distribute\(.*` in `after_create` has failed"):
+            session.create_tables("first")
+        assert not database.execute("SELECT name FROM sqlite_master").fetchall()
+        session.broken = None
+        session.create_tables("first")
+        session.sent = []
+        session.create_tables("second")
+        assert session.distributed == [(table, "id", "{1}") for table in TABLES]
+        assert set(session.sent) == {"SELECT", "BEGIN", "INSERT", "COMMIT"}
 
 
 def test_no_write_is_sent_to_a_standby():
@@ -285,6 +353,16 @@ def test_a_wrong_password_stops_the_start_early(tmp_path, keys, seconds):
 )
 def test_a_login_may_be_rejected_while_the_cluster_starts(tmp_path, error_at):
     Replicas(error_at).prepare(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("function", "advice"), [("require_tables", "`sql.after_create`"), ("try_statements", "`lookup` and `upsert`")]
+)
+def test_a_cluster_that_cannot_take_the_workload_names_the_key(tmp_path, function, advice):
+    replicas = Replicas(lambda replica, now: None)
+    replicas.invoke = lambda operation, _: Outcome.fail("no") if operation["f"] == function else Outcome.ok(None)
+    with pytest.raises(ClusterError, match=advice):
+        replicas.prepare(tmp_path)
 
 
 @pytest.mark.slow

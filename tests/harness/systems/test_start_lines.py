@@ -17,7 +17,7 @@ from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.start_lines.commands import commands_of, without
 from rashomon.harness.systems.start_lines.env_file import read_env_file
-from rashomon.harness.systems.start_lines.lines import StartLine, likely_ports_of_replicas
+from rashomon.harness.systems.start_lines.lines import StartLine, counterpart, likely_ports_of_replicas
 from rashomon.harness.systems.start_lines.scripts import LineScript
 from rashomon.secrets.redact import redact
 from tests.support.snapshots import wording
@@ -166,6 +166,12 @@ def test_the_port_of_an_example_selects_the_same_rank_on_every_replica() -> None
     lines = [StartLine(run="a", ports=[7000, 8000]), StartLine(run="join"), StartLine(run="b", ports=[8001, 7001])]
     assert likely_ports_of_replicas(lines, [80, 8001]) == [[8000, 7000], [8001, 7001]]
     assert likely_ports_of_replicas(lines, [80]) == [[7000, 8000], [7001, 8001]]
+
+
+def test_a_replica_with_other_ports_gets_the_nearest_counterpart() -> None:
+    lines = [StartLine(run="a", ports=[6210, 8081, 9001]), StartLine(run="b", ports=[6220, 6221, 6222, 8082])]
+    assert [ports[0] for ports in likely_ports_of_replicas(lines, [8081])] == [8081, 8082]
+    assert counterpart(8001, [6201, 8001], [6203]) is None
 
 
 @pytest.mark.parametrize(

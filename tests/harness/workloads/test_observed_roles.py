@@ -18,9 +18,9 @@ TIMEOUT = Outcome.info("TimeoutError: timed out")
 class Cluster(ObservedRoles):
     """n1 leads, n2 and n3 serve reads, and n4 serves nothing."""
 
-    def __init__(self, writers=("n1",), auxiliaries=()):
+    def __init__(self, writers=("n1",)):
         self.time = 0.0
-        super().__init__(["n1", "n2", "n3", "n4"], lambda: self.time, set(auxiliaries))
+        super().__init__(["n1", "n2", "n3", "n4"], lambda: self.time)
         self.routes_clients = True
         for replica in ("n1", "n2", "n3", "n4"):
             self.record(replica, True, OK if replica in writers else REFUSAL)
@@ -34,8 +34,16 @@ class Cluster(ObservedRoles):
     def roles(self):
         return {replica: status.get("role", "auxiliary") for replica, status in self.statuses().items()}
 
-    def routes(self, home, is_write=True, client=1, is_reader=False):
-        return dict(Counter(self.route(home, client, number, is_write, is_reader) for number in range(20)))
+    def routes(self, home, is_write=True, client=1, is_reader=False, seconds_apart=0.02):
+        targets = Counter()
+        for number in range(20):
+            self.time += seconds_apart
+            targets[self.route(home, client, number, is_write, is_reader)] += 1
+        return dict(targets)
+
+
+def test_a_heavy_load_sends_no_more_to_a_replica_that_refuses():
+    assert Cluster().routes("n2", seconds_apart=0.001) == {"n1": 19, "n2": 1}
 
 
 def test_the_newest_writer_leads():
@@ -74,7 +82,7 @@ def test_without_a_single_writer_nobody_leads_and_no_client_moves(writers, possi
 
 
 def test_a_replica_that_got_no_write_may_be_the_leader_too():
-    roles = ObservedRoles(["n1", "n2"], lambda: 0.0, set())
+    roles = ObservedRoles(["n1", "n2"], lambda: 0.0)
     roles.record("n1", True, OK)
     assert roles.possible_leaders == ["n1", "n2"]
 
@@ -108,7 +116,7 @@ def test_a_process_that_serves_nothing_after_a_failover_gets_clients_only_while_
 
 
 def test_a_new_leader_that_serves_a_read_first_does_not_make_the_other_followers_auxiliary():
-    roles = ObservedRoles(["n1", "n2", "n3"], lambda: 0.0, set())
+    roles = ObservedRoles(["n1", "n2", "n3"], lambda: 0.0)
     for replica in ("n1", "n2", "n3"):
         for is_write in (True, False):
             roles.record(replica, is_write, OK if replica == "n1" else REFUSAL)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.clusters.waiting import wait_until
+from rashomon.faults.timing import wait_until
 from tests.simulation.virtual_time.support import Start, processes_in, python, shell
 from tests.support import ROOT
 

@@ -17,8 +17,8 @@ import pytest
 
 from rashomon.cli.new_system.start_lines import setup_from_start_lines
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.start_files import trial
@@ -224,6 +224,17 @@ def test_a_step_finds_the_servers_by_their_names(tmp_path: Path) -> None:
     text = "store start a 8001\nstore start b 8002\necho on > common.conf; pkill -HUP -f 'store serve' || true"
     reports = reports_in_rashomon(tmp_path / "rashomon", text, [8001, 8002])
     assert [report["settings"] for report in reports] == [["on"]] * 4
+
+
+def test_an_existing_file_that_a_server_rewrites_outlasts_the_steps(tmp_path: Path) -> None:
+    project = tmp_path / "rashomon"
+    (project / "common.conf").write_text("on\n")
+    (project / "up.sh").write_text("test -s common.conf && echo again >> common.conf && store start a 8001")
+    text = "sh up.sh\nstore send 8001 /append $(tail -n 1 common.conf)\nstore send 8001 /reload"
+    reports = list(reports_in_rashomon(project, text, [8001]))
+    assert [report["settings"] for report in reports] == [["on", "again"], ["on", "again", "again"]]
+    assert reports[0]["data"] == ["again"]
+    assert json.loads((project / "store.yaml").read_text())["data_paths"] == ["a"]
 
 
 def test_a_description_whose_line_changes_its_directory_is_not_restarted(tmp_path: Path) -> None:

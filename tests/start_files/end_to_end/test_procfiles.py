@@ -331,7 +331,7 @@ def test_a_child_that_listens_while_its_replica_joins_is_no_second_server(
 ) -> None:
     monkeypatch.setattr(trials, "LINE_SECONDS", 5.0)
     found = discover(project, "./store 8001 a", "timeout 6 ./store 8003 copy & exec ./store 8002 b")
-    assert [line.ports for line in found.lines if line.ports] == [[8001], [8002, 8003]]
+    assert [line.ports for line in found.lines if line.ports] == [[8001], [8002]]
 
 
 JOINER = """
@@ -349,4 +349,4 @@ def test_a_join_that_begins_during_another_one_is_awaited_too(project: Path) -> 
     (project / "joiner.py").write_text(JOINER)
     joiner = f"{sys.executable} joiner.py"
     found = discover(project, "./store 8001 a", f"{joiner} 8010 0 7", f"{joiner} 8020 5 7")
-    assert [line.ports for line in found.lines if line.ports] == [[8001], [8010, 8011, 8012], [8020, 8021, 8022]]
+    assert [line.ports for line in found.lines if line.ports] == [[8001], [8010, 8012], [8020, 8022]]

@@ -22,7 +22,7 @@ from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.start_lines import order
 from tests.support.start_lines import describe_operated_store
-from tests.support.wired import require_networks
+from tests.support.wired import require_disk_errors, require_networks
 
 SEALED = ("8001 one --sealed", "./unseal 8001")
 
@@ -48,12 +48,34 @@ def started(path: Path) -> Iterator[RealCluster]:
         yield cluster
 
 
-def run_with_kill(path: Path) -> dict[str, Any]:
-    faults = {"kill": {"at_seconds": [0.5], "for_seconds": 0.1}}
+def run_with_kill(path: Path, **options: Any) -> dict[str, Any]:
+    faults = {"kill": {"at_seconds": [0.5], "for_seconds": 0.1, **options}}
     campaign = {"systems": path.name, "replicas": 1, "duration_seconds": 2, "recovery_seconds": 2, "faults": faults}
     path.with_name("test.yaml").write_text(json.dumps(campaign))
     (case,) = load_campaign(path.with_name("test.yaml"))
     return run_quietly(case, path.parent, threading.Event())[0].as_json()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("step", "is_kept"),
+    [
+        ("cat note", False),
+        ("touch other; sync other", False),
+        ("sync note", True),
+        ("sync -f .", True),
+        ("ln note link; sync link", True),
+        ("mv note other; sync other; mv other note", True),
+    ],
+)
+def test_a_power_loss_keeps_what_a_later_step_has_synced(tmp_path: Path, step: str, is_kept: bool) -> None:
+    require_disk_errors()
+    path = describe_operated_store(tmp_path, "8001 one", step)
+    keys = yaml.safe_load(path.read_text())
+    keys["start"][0]["run"] = 'echo "has: $(cat note)"; echo text >note; ./store 8001 one'
+    path.write_text(yaml.safe_dump(keys))
+    assert run_with_kill(path, power=True)["faults"]["verified"] == 1
+    assert ("has: text" in next(tmp_path.rglob("logs/n1.log")).read_text()) == is_kept
 
 
 @pytest.mark.slow
@@ -121,12 +143,10 @@ def test_replicas_start_together(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_a_shell_setting_separates_the_restarts_of_replicas_as_it_does_their_first_starts(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_replicas_that_start_together_restart_in_order(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(order, "_IDLE_SECONDS", 60)
     monkeypatch.setattr(replicas, "_RESTART_SECONDS", 60)
-    lines = "8001 one --recovery 2", "export PEER=8001", "8002 two --needs $PEER || echo too early"
+    lines = "8001 one --recovery 2", "8002 two $([ -e two ] && echo --needs 8001) || echo too early"
     with started(describe_operated_store(tmp_path, *lines, start_together=True)) as cluster:
         cluster.change_together(cluster.kill, cluster.replicas)
         cluster.change_together(cluster.restart, cluster.replicas)

@@ -32,7 +32,7 @@ PROGRAMS = {"postgresql-plain": "psql", "mariadb": "mariadbd"}
 def test_levels_prevent_what_is_published(tmp_path: Path, system: str) -> None:
     require_program(PROGRAMS[system])
     trial = Trial(tmp_path)
-    code, output = trial.run("isolation", system, "--json")
+    code, output = trial.run("isolation", system, "--json", "--seconds", "0")
     assert code == 0, output
     assert_published_rows(system, output)
     trial.assert_nothing_left({})

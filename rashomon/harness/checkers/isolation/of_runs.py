@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -29,6 +30,7 @@ from rashomon.harness.checkers.run.lost_operations import (
 from rashomon.harness.checkers.text.describe import called, round_times, seen, who
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
+from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, in_call_order
 from rashomon.harness.history.validate import validate
 from rashomon.harness.history.values import single_line
@@ -109,7 +111,10 @@ class Isolation(Checker):
                 result = check_events(history, level or STRONGEST)
             else:
                 transactions = sql_transactions(history, sql.default, sql.standbys != "none")
-                result = check_sql_run(transactions, lambda name: level or sql.levels[name], sql.standbys, check_events)
+                first_fault_ns = min((fault.began for fault in find_injections(history)), default=math.inf)
+                result = check_sql_run(
+                    transactions, lambda name: level or sql.levels[name], sql.standbys, check_events, first_fault_ns
+                )
             missing = find_missing_writes(history) if durability else []
         except (BadInput, BadHistory) as error:
             return CheckResult(self.name, "unknown", str(error))
@@ -164,8 +169,10 @@ def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], h
     lost = [write for write in missing if write.is_lost]
     if not lost:
         doubtful = next((write for write in missing if write.may_be_lost), None)
-        if doubtful is None or result.verdict != "valid":
+        if doubtful is None:
             return result
+        if result.verdict != "valid":
+            return replace(result, statistics={**result.statistics, "undecided_keys": [doubtful.key]})
         holders = [str(read.transaction.replica) for read in doubtful.reads if read not in doubtful.missed_by]
         sentence = describe_doubt(doubtful.key, doubtful.client_bug, holders)
         return replace(result, verdict="unknown", sentence=f"{sentence}; {result.sentence}")

@@ -5,6 +5,7 @@ The statistic `parts` has a `PartSummary` for each of these checks. The analysis
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final, Literal, NamedTuple, TypedDict
@@ -60,13 +61,17 @@ def title_of_part(level: str, has_standby_reads: bool) -> str:
 
 
 def check_sql_run(
-    transactions: Sequence[SqlTransaction], required_at: Callable[[str], str], standbys: Standbys, check: Check
+    transactions: Sequence[SqlTransaction],
+    required_at: Callable[[str], str],
+    standbys: Standbys,
+    check: Check,
+    first_fault_ns: float = math.inf,
 ) -> CheckResult:
     """`required_at` returns the model that the transactions of an SQL level have to satisfy."""
     from rashomon.harness.checkers.isolation.report import describe_count  # imports numpy
 
     parts = list(_parts(transactions, required_at, standbys))
-    checked = [_check_part(part, check) for part in parts]
+    checked = [_check_part(part, check, first_fault_ns) for part in parts]
     results = [result for result, _ in checked]
     if not results:
         return check([], STRONGEST)
@@ -100,9 +105,15 @@ def _parts(
             yield _SqlPart(level, True, required_at(level_on_standby(level)), own)
 
 
-def _check_part(part: _SqlPart, check: Check) -> tuple[CheckResult, PartSummary]:
+def _check_part(part: _SqlPart, check: Check, first_fault_ns: float) -> tuple[CheckResult, PartSummary]:
+    """Check one part. If the violation needs no fault, the proof and the broken models are those before the first fault."""
     events = events_of(part.transactions)
     result = check(events, part.required)
+    if result.verdict == "violation" and events[-1]["time"] >= first_fault_ns:
+        early_events = [event for event in events if event["time"] < first_fault_ns]
+        if (early := check(early_events, part.required)).verdict == "violation":
+            events = early_events
+            result = replace(early, statistics=early.statistics | {name: result.statistics[name] for name in _SUMMED})
     levels = result.statistics if "broken" in result.statistics else check(events, STRONGEST).statistics
     broken = levels.get("broken", [])
     promised = [name for name in broken if MODEL_OF[part.required].implies(MODEL_OF[name])]

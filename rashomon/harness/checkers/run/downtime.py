@@ -195,20 +195,24 @@ def takeover(fault: RecordedInjection, calls: Sequence[ClientCall]) -> Downtime 
     return wait if wait and wait.success and wait.end < fault.healing_or_never else None
 
 
-def takeovers_of(
-    faults: Sequence[RecordedInjection], calls: Sequence[ClientCall], members: Sequence[str], rows: Sequence[FaultRow]
-) -> list[Downtime | None]:
-    """Return the wait until the takeover for each outage of some members, or None where there was no takeover.
+def leader_outages(
+    faults: Sequence[RecordedInjection],
+    calls: Sequence[ClientCall],
+    members: Sequence[str],
+    rows: Sequence[FaultRow],
+    role: str,
+) -> list[tuple[RecordedInjection, Downtime | None]]:
+    """Return each outage of the leader that spared other members, with the wait until the takeover if there was one.
 
     If the fault's row in the table of counts has no takeover, the other replicas have merely redirected their clients:
 
         n1 (leader) is cut off;  n2 acknowledges a write;  n1 is still the only replica that reports `leader`
     """
     return [
-        None if row.takeovers == 0 else takeover(fault, calls)
+        (fault, None if row.takeovers == 0 else takeover(fault, calls))
         for fault, row in zip(faults, rows, strict=False)
         if fault.had_effect and recorded_fault_traits(fault.fault).outage_phrase
-        if set() < set(fault.targets) < set(members)
+        if set(fault.targets) < set(members) and role in map(fault.roles.get, fault.targets)
     ]
 
 

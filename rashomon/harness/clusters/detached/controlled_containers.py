@@ -13,6 +13,7 @@ from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, NetworkError
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.cluster import RealCluster, replica_names
 from rashomon.harness.clusters.detached.controlled import ControlledCluster
 from rashomon.harness.clusters.hosts.containers import Containers
@@ -21,7 +22,6 @@ from rashomon.harness.clusters.hosts.docker.layout import TOXIPROXY, running_rep
 from rashomon.harness.clusters.networks.proxies_in_container import ProxiesInContainer
 from rashomon.harness.clusters.process_ids import identify
 from rashomon.harness.clusters.records import CONTROLLER, ClusterRecord, try_lock
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 
 _PROVISION_FILE = "/data/provision.json"

@@ -24,9 +24,9 @@ from contextlib import suppress
 from typing import Any, TypedDict
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput
 from rashomon.harness.files import python_path, short_socket_path
 

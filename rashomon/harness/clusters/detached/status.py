@@ -7,11 +7,11 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.detached.controller_client import FaultState, FaultSummary, read_state
 from rashomon.harness.clusters.detached.kinds import DetachedKind, DetachedReplica, replica_state
 from rashomon.harness.clusters.leaders import current_leader
 from rashomon.harness.clusters.records import ClusterRecord
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.place import Place
 

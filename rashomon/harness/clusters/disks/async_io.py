@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from rashomon.harness.clusters.call_connection import CallServers
 from rashomon.harness.fault_catalog import fault_traits
 
-_REFUSED_CALL = re.compile(rb"ENOSYS [^\n]*\(INJECTED\)\n")
 _RECENT_SECONDS = 3.0
 """A program that keeps running for this long after a refused call is assumed to have fallen back to ordinary I/O."""
 
@@ -18,7 +16,7 @@ class AsyncIoLimits(NamedTuple):
     """The faults of a run that disable asynchronous I/O, as a campaign names them."""
 
     tracing: Sequence[str] = ()
-    """The faults that need strace, which disables io_uring and Linux AIO."""
+    """The faults that need the undo log, which disables io_uring and Linux AIO."""
     intercepting: Sequence[str] = ()
     """The faults that need the call server, which disables io_uring."""
 
@@ -29,14 +27,16 @@ class AsyncIoLimits(NamedTuple):
         intercepting += ["call"] if has_points else []
         return cls(["power: true", *tracing] if loses_power else tracing, intercepting)
 
-    def hint(self, replica: str, last_calls: bytes, server: CallServers | None) -> str:
+    def hint(self, replica: str, server: CallServers) -> str:
         """Return text to append to the error of a replica that has just failed, or an empty string if none of its last
-        system calls was refused. `last_calls` is the end of its trace.
+        system calls was refused.
         """
-        if _REFUSED_CALL.search(last_calls):
+        seconds = server.request("refusal", replica=replica)
+        if seconds is None or seconds >= _RECENT_SECONDS:
+            return ""
+        if self.tracing:
             return _describe("io_uring and Linux AIO are", self.tracing)
-        seconds = server.request("refusal", replica=replica) if server else None
-        return _describe("io_uring is", self.intercepting) if seconds is not None and seconds < _RECENT_SECONDS else ""
+        return _describe("io_uring is", self.intercepting)
 
 
 def _describe(interfaces: str, faults: Sequence[str]) -> str:

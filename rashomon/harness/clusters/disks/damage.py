@@ -17,7 +17,7 @@ from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.real_disks import DamagedFile, FileDamage
-from rashomon.harness.clusters.tracing.disk import data_chunks, regular_files
+from rashomon.harness.file_content import data_chunks, regular_files
 
 _MAX_LISTED = 5
 

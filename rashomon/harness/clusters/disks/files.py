@@ -3,47 +3,49 @@
 from __future__ import annotations
 
 import os
-import shutil
 import sys
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Protocol
 
 from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
 from rashomon.faults.real_disks import DamagedFile, FileDamage
-from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file
-from rashomon.harness.clusters.disks.survey import FileSurvey, ReplicaSurvey, ValueSearch, split_by_time
+from rashomon.harness.clusters.disks.survey import (
+    FileSurvey,
+    FileUse,
+    Loss,
+    LostFile,
+    ReplicaSurvey,
+    ValueSearch,
+    split_by_time,
+)
 from rashomon.harness.clusters.executables.private_files import KERNEL_DIRECTORIES
-from rashomon.harness.clusters.tracing.activity import FileActivity, FileUse
-from rashomon.harness.clusters.tracing.calls import end_of_trace
-from rashomon.harness.clusters.tracing.disk import regular_files
+from rashomon.harness.clusters.power import ReplicaLog
+from rashomon.harness.file_content import regular_files
 from rashomon.node.synced import lose_unsynced
 
 
 class ReplicaFiles(Protocol):
-    """The files of a replica, and the trace of its latest start. Methods raise `ClusterError` or `OSError` on failure."""
+    """The files of a replica, and their changes since its latest start. Methods raise `ClusterError` or `OSError`."""
 
     def location(self) -> Mapping[str, Any]:
         """Return the fields of `InterceptedDisk` by which the call server recognizes the files."""
 
-    def drop_failed_writes(self) -> power.Loss:
-        """Discard the writes of the stopped replica whose sync has failed; see `power.lose_unsynced`."""
+    def drop_failed_writes(self) -> Loss:
+        """Discard the writes of the stopped replica whose sync has failed."""
 
     def crash(
         self, search: ValueSearch, loses_power: bool, partial: PartialWrites = NO_PARTIAL_WRITES
-    ) -> tuple[power.Loss, ReplicaSurvey]:
+    ) -> tuple[Loss, ReplicaSurvey]:
         """Survey the files of the killed replica, and discard its unsynced writes if it `loses_power`."""
 
     def damage(self, damage: FileDamage) -> DamagedFile:
         """Damage a file of the stopped replica."""
 
     def discard_trace(self) -> None:
-        """Discard the trace of the stopped replica, so that its present files count as synced."""
-
-    def last_calls(self) -> bytes:
-        """Return the end of the trace of the programs that have failed. Empty if there is no trace."""
+        """Let the present files of the stopped replica count as synced."""
 
 
 @dataclass(frozen=True)
@@ -51,8 +53,8 @@ class LocalFiles:
     """Implements `ReplicaFiles` for a directory on this machine."""
 
     directory: Path
-    record: Path | None
-    """The trace directory, if the replica's system calls are traced."""
+    log: ReplicaLog | None
+    """None if the replica is not traced."""
     spared: Collection[str]
     """The harness's own entries of `directory`."""
     project: Path | None = None
@@ -65,37 +67,28 @@ class LocalFiles:
         mounts = {**dict.fromkeys(map(str, spared), False), **dict.fromkeys(["/", "/dev/shm", str(self.project)], True)}
         return {"directory": str(self.project), "mounts": mounts}
 
-    def drop_failed_writes(self) -> power.Loss:
-        return self._with_shown_names(self._roll_back(only_failed=True))
-
-    def _roll_back(
-        self, only_failed: bool, activity: FileActivity | None = None, partial: PartialWrites = NO_PARTIAL_WRITES
-    ) -> power.Loss:
-        if self.record is None:  # a built-in replica exits at its first failed sync, so it has no other unsynced data
-            return power.Loss(lose_unsynced(self.directory), {})
-        return power.lose_unsynced(self.directory, self.record, only_failed, activity=activity, partial=partial)
+    def drop_failed_writes(self) -> Loss:
+        if self.log is None:  # a built-in replica exits at its first failed sync, so it has no other unsynced data
+            return Loss(lose_unsynced(self.directory), {})
+        return self.log.drop_failed_writes(self._paths_by_name(), self._tracked_name)
 
     def crash(
         self, search: ValueSearch, loses_power: bool, partial: PartialWrites = NO_PARTIAL_WRITES
-    ) -> tuple[power.Loss, ReplicaSurvey]:
+    ) -> tuple[Loss, ReplicaSurvey]:
         paths_by_name = self._paths_by_name()
-        changed, earlier = split_by_time(paths_by_name, search.since)
-        survey = FileSurvey(paths_by_name, changed, earlier)
-        if loses_power and self.record is None:
-            # The calls of a built-in replica are not counted. Its only files are those of its journal.
-            loss = self._roll_back(only_failed=False)
-            uses = {name: FileUse(writes=sys.maxsize, syncs=1) for name in changed}
-            rolled_back = replace(loss, files=[power.LostFile(name, 0, 0) for name in changed if loss.lost_bytes])
-            return loss, survey.finish(search.tracers, uses, rolled_back, has_all_places=False)
-        if loses_power and self.record and (root := self.record / "root").exists():
-            activity = FileActivity(search.since, self._names_below(os.fsdecode(root.read_bytes())))
-            loss = self._roll_back(False, activity, partial)
-            result = survey.finish(search.tracers, activity.uses(), loss, has_all_places=True)
+        if loses_power and self.log:
+            loss, result = self.log.lose_power(paths_by_name, self._tracked_name, search, partial)
         else:
-            loss = power.Loss(0, {})
-            result = survey.finish(search.tracers, {}, loss, has_all_places=self.project is not None)
+            changed, earlier = split_by_time(paths_by_name, search.since)
+            survey = FileSurvey(paths_by_name, changed, earlier)
+            loss = Loss(lose_unsynced(self.directory) if loses_power else 0, {})
+            # The calls of a built-in replica are not counted. Its only files are those of its journal.
+            uses = {name: FileUse(writes=sys.maxsize, syncs=1) for name in changed if loses_power}
+            rolled_back = replace(loss, files=[LostFile(name, 0, 0) for name in changed if loss.lost_bytes])
+            result = survey.finish(search.tracers, uses, rolled_back, has_all_places=self.project is not None)
+        lost = [file._replace(name=self._shown_name(file.name)) for file in loss.files]
         files = [file._replace(name=self._shown_name(file.name)) for file in result.files]
-        return self._with_shown_names(loss), result._replace(files=files)
+        return replace(loss, files=lost), result._replace(files=files)
 
     def _paths_by_name(self) -> dict[str, Path]:
         """Return the files in the replica's directory and in its `/tmp`."""
@@ -106,30 +99,23 @@ class LocalFiles:
             **{f"/tmp/{path.relative_to(temporary)}": path for path in regular_files(temporary)},
         }
 
-    def _names_below(self, home: str) -> Callable[[str], str | None]:
-        """Return the `tracked_name` of a `FileActivity`. `home` is the path at which the programs see the directory."""
-        caches = tuple(f"{cache}/" for cache in cache_directories()) if self.project else ()
-        return lambda path: (
-            path[len(home) + 1 :] if path.startswith(f"{home}/") and not path.startswith(caches) else None
-        )
+    def _tracked_name(self, path: str) -> str | None:
+        """Return the key of `_paths_by_name` for a path by which the programs know one of their files."""
+        if self.project:
+            return path[1:]
+        views = self.directory.resolve(), Path("/mnt")  # the second is that of another user
+        homes = filter(Path(path).is_relative_to, views)
+        return next((str(Path(path).relative_to(home)) for home in homes), None)
 
     def _shown_name(self, name: str) -> str:
         return name if self.project is None else name_in_project(Path("/", name), self.project)
-
-    def _with_shown_names(self, loss: power.Loss) -> power.Loss:
-        return replace(loss, files=[file._replace(name=self._shown_name(file.name)) for file in loss.files])
 
     def damage(self, damage: FileDamage) -> DamagedFile:
         return damage_file(self.directory, damage, self.spared)
 
     def discard_trace(self) -> None:
-        if self.record is not None:
-            shutil.rmtree(self.record, ignore_errors=True)
-
-    def last_calls(self) -> bytes:
-        traces = self.record.glob("*.calls") if self.record else ()
-        failed = [trace for trace in traces if trace.with_suffix(".exit").read_bytes().strip() not in (b"", b"0")]
-        return b"".join(map(end_of_trace, failed))
+        if self.log:
+            self.log.clear()
 
 
 def name_in_project(path: Path, project: Path) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import threading
+import time
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -22,7 +23,7 @@ from rashomon.harness.clusters.disks.files import LocalFiles, ReplicaFiles
 from rashomon.harness.clusters.disks.points import WatchedPoints, begin_watch
 from rashomon.harness.clusters.disks.reach import power_reach, replica_values
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
-from rashomon.harness.clusters.disks.survey import ReplicaSurvey, ValueSearch
+from rashomon.harness.clusters.disks.survey import Loss, LostFile, ReplicaSurvey, ValueSearch
 from rashomon.harness.history.crash_files import CrashFiles
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.place import Programs
@@ -44,7 +45,7 @@ class _ReplicaDisk:
     """How many of `calls.failed_syncs` have already lost their data."""
     changed_at: float = -math.inf
     """When a disk fault last began or ended for the replica's current processes, on the monotonic clock."""
-    lost_files: Sequence[power.LostFile] = ()
+    lost_files: Sequence[LostFile] = ()
     """The files that the last power loss rolled back."""
     tracers: Sequence[str] = ()
     """The values that the latest crash is searched for."""
@@ -77,6 +78,9 @@ class LocalDisks:
         self.restart_archive: RestartArchive | None = None
         self.workload_began_at = -math.inf
         """The Unix time at which the cluster was ready for the workload."""
+        self.is_setup_synced = False
+        """Whether everything that the replicas have written until then counts as synced."""
+        self.synced_names: tuple[str, ...] = ()
         self.preparation = "`prepare`"
         """The part of a description that runs before a replica's first start."""
         self._startup_files: set[str] = set()
@@ -98,14 +102,16 @@ class LocalDisks:
         self,
         replica: str,
         directory: Path,
-        record: Path | None,
         spared: Collection[str] = (),
         project: Path | None = None,
+        is_traced: bool = False,
     ) -> None:
-        """Drop the data whose sync failed, and prepare a new trace. The arguments are the fields of `LocalFiles`."""
-        if record is not None and (problem := power.why_no_tracing()):
-            raise ClusterError(f"`power: true` and `sync-fails` need strace for this system, but {problem}")
-        self.before_start_with(replica, LocalFiles(directory, record, spared, project))
+        """Drop the data whose sync failed, and begin a new undo log if the replica `is_traced`. See `LocalFiles`."""
+        log = power.ReplicaLog(self.server, replica) if is_traced and self.server else None
+        files = LocalFiles(directory, log, spared, project)
+        if log:
+            log.track(files.location())
+        self.before_start_with(replica, files)
 
     def before_start_with(self, replica: str, files: ReplicaFiles) -> None:
         """Do the same for a replica whose files may be elsewhere, such as in a container."""
@@ -113,6 +119,17 @@ class LocalDisks:
         self._drop_failed_writes(replica)
         files.discard_trace()
         disk.files, disk.calls_at_start, disk.changed_at = files, disk.calls, -math.inf
+
+    def begin_workload(self) -> None:
+        if self.is_setup_synced:  # a container's files are always synced now
+            self.sync_local_files()
+        self.workload_began_at = time.time()
+
+    def sync_local_files(self) -> None:
+        """Count all files of the local replicas as synced."""
+        for disk in self._disks.values():
+            if isinstance(disk.files, LocalFiles) and disk.files.log:
+                disk.files.log.sync()
 
     def after_erasing(self, replica: str) -> None:
         if disk := self._disks.get(replica):
@@ -135,10 +152,8 @@ class LocalDisks:
 
     def hint_for_exit(self, replica: str) -> str:
         """Return a hint to append to an error message if the replica was denied asynchronous I/O just before it failed."""
-        if (disk := self._disks.get(replica)) is None:
-            return ""
-        with suppress(OSError, ClusterError):
-            return self.async_io.hint(replica, disk.files.last_calls(), self.server)
+        with suppress(ClusterError):
+            return self.async_io.hint(replica, self.server) if self.server else ""
         return ""
 
     # Failing and slow calls
@@ -206,15 +221,21 @@ class LocalDisks:
         self._note_kept(replica, loss)
         self._lost_bytes.append(loss.lost_bytes)
         self._disks[replica].lost_files = loss.files
-        early = [file for file in loss.files if file.lost_bytes and file.modified_at < self.workload_began_at]
-        self._startup_files.update(f"{replica}/{file.name}" for file in early)
+        self._startup_files.update(f"{replica}/{name}" for name in self.setup_files(replica))
         return loss.lost_bytes
+
+    def setup_files(self, replica: str) -> list[str]:
+        files = self._disks[replica].lost_files
+        return [redact(file.name) for file in files if file.lost_bytes and file.modified_at < self.workload_began_at]
 
     def lost_bytes_by_file(self, replica: str) -> dict[str, int]:
         return {redact(file.name): file.lost_bytes for file in self._disks[replica].lost_files}
 
     def partial_files(self, replica: str) -> dict[str, PartialFile]:
         return {redact(file.name): file.partial for file in self._disks[replica].lost_files if file.partial}
+
+    def direct_files(self, replica: str) -> list[str]:
+        return [redact(file.name) for file in self._disks[replica].lost_files if file.is_direct]
 
     def _drop_failed_writes(self, replica: str) -> None:
         if self.calls(replica).failed_syncs > self._disks[replica].dropped_syncs:
@@ -225,7 +246,7 @@ class LocalDisks:
             self._note_kept(replica, loss)
             self._dropped_bytes[replica] += loss.lost_bytes
 
-    def _note_kept(self, replica: str, loss: power.Loss) -> None:
+    def _note_kept(self, replica: str, loss: Loss) -> None:
         self._kept.update({f"{replica}/{name}": reason for name, reason in loss.kept.items()})
 
     # The files at a crash
@@ -242,7 +263,7 @@ class LocalDisks:
             disk = self._disks[replica]
             disk.tracers, disk.survey = tracers, None
             disk.killed_by = number
-            disk.partial = partial._replace(seed=f"{partial.seed} {replica}")
+            disk.partial = partial._replace(seed=f"{partial.seed} {replica}", synced_names=self.synced_names)
 
     def archive_files(self, replica: str, programs: Programs) -> None:
         """Remember the files of a replica that is about to start, if a fault has killed it."""
@@ -279,7 +300,7 @@ class LocalDisks:
     def damage(self, replica: str, damage: FileDamage) -> DamagedFile:
         disk = self._disks[replica]
         with disk.files_lock:
-            self._drop_failed_writes(replica)  # the trace would not match the damaged file
+            self._drop_failed_writes(replica)  # a later rollback would undo the damage
             try:
                 damaged = disk.files.damage(damage)
             except OSError as error:

@@ -1,7 +1,7 @@
 """Decides from the surveys of the killed replicas whether a power loss reached the store's data.
 
-Files are told apart by their content and their use, so a journal may be named `000003.log`. Every writable shared
-mapping may have data, except for known formats that are rebuilt at a start, such as SQLite's `-shm` file and
+Files are told apart by their content and their use, so a journal may be named `000003.log`. Every mapped
+file may have data, except for known formats that are rebuilt at a start, such as SQLite's `-shm` file and
 PostgreSQL's shared memory.
 """
 

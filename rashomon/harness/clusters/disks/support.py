@@ -15,7 +15,7 @@ from rashomon.harness.systems.death import last_line
 @cache
 def why_no_disk_errors() -> str | None:
     """Return why this machine cannot intercept writes and syncs and what is needed, or None if it can."""
-    if problem := why_no_call_server():
+    if problem := why_no_call_server(only_files=True):
         return problem
     try:
         with tempfile.TemporaryDirectory() as name, temporary_call_server(disks=True) as server:

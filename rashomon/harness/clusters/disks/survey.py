@@ -9,14 +9,13 @@ import os
 import re
 import struct
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from rashomon.faults.partial_writes import PartialFile
 from rashomon.harness.clusters.disks.value_scan import ValueScan
-from rashomon.harness.clusters.power import Loss
-from rashomon.harness.clusters.tracing.activity import FileUse
-from rashomon.harness.clusters.tracing.disk import data_chunks
-from rashomon.harness.clusters.tracing.replay import NOT_CREATED
+from rashomon.harness.file_content import data_chunks
 
 FileKind = Literal["scratch", "messages", "timestamps", "text", "binary"]
 """What the content of a file looks like:
@@ -54,6 +53,40 @@ class ValueSearch(NamedTuple):
     """The tracers of the latest writes, the latest last."""
     since: float
     """The time at which the workload began."""
+
+
+@dataclass
+class FileUse:
+    """How a replica used a file since its latest start. Calls from before the workload do not count."""
+
+    writes: int = 0
+    output_writes: int = 0
+    """The number of those writes that went to a program's standard output or standard error."""
+    syncs: int = 0
+    has_unseen_changes: bool = False
+    """Whether the file may have changes that cannot be rolled back, and that no write call has made."""
+    has_unsynced_rename: bool = False
+    """Whether the file got its name by a rename, and its directory was not synced afterwards."""
+
+
+class LostFile(NamedTuple):
+    """A file that was rolled back. `name` is its path within the replica's directory."""
+
+    name: str
+    lost_bytes: int
+    modified_at: float
+    """The Unix time at which the replica last changed the file."""
+    partial: PartialFile | None = None
+    is_direct: bool = False
+    """Whether it lost direct writes, which only a disk with a volatile cache does."""
+
+
+@dataclass(frozen=True)
+class Loss:
+    lost_bytes: int
+    kept: dict[str, str]
+    """For each file that could not be rolled back, the reason why. Such a file may still hold unsynced data."""
+    files: Sequence[LostFile] = field(default=(), compare=False)
 
 
 class SurveyedFile(NamedTuple):
@@ -128,7 +161,7 @@ class FileSurvey:
         for name, use in uses.items():
             is_untracked = name.startswith("/") or name in loss.kept
             if is_untracked and name not in self._before and (use.writes or use.has_unseen_changes):
-                self._before[name] = self._read(name) if name in self._paths_by_name else self._sampled(use)
+                self._before[name] = self._read(name)
         unchanged = self._earlier.keys() - self._before.keys()
         self._before = self._earlier | self._before
         contents = [*self._before.values(), *after.values()]
@@ -137,16 +170,14 @@ class FileSurvey:
         files = []
         for (name, content), found in zip(self._before.items(), scan.found, strict=False):
             use = uses.get(name, FileUse())
-            # A file that was not created by the replica's own programs is the work of a script, such as a backup.
-            has_unseen_changes = name in loss.kept and loss.kept[name] != NOT_CREATED and not use.writes
             file = SurveyedFile(
                 name,
                 kind_of(name, content.head if content else b""),
                 size=len(content.searched) - content.searched.count(0) if content else None,
                 is_tracked=not (name.startswith("/") or name in loss.kept),
                 writes=use.writes,
-                is_synced=bool(use.syncs or use.is_synchronous),
-                has_unseen_changes=use.has_unseen_changes or has_unseen_changes,
+                is_synced=bool(use.syncs),
+                has_unseen_changes=use.has_unseen_changes or (name in loss.kept and not use.writes),
                 held=sorted(found),
                 discarded=sorted(found - found_after.get(name, found)),
                 has_unsynced_rename=use.has_unsynced_rename,
@@ -158,10 +189,6 @@ class FileSurvey:
 
     def _read_again(self, name: str) -> _Content | None:
         return self._read(name) if self._paths_by_name[name].exists() else _Content(b"", b"")
-
-    def _sampled(self, use: FileUse) -> _Content | None:
-        self._is_complete = False
-        return _Content(bytes(use.sample[:_HEAD_BYTES]), bytes(use.sample)) if use.sample else None
 
     def _read(self, name: str) -> _Content | None:
         """Return the beginning of a file, and as much of its end as the limits allow. None if it cannot be read."""

@@ -4,7 +4,7 @@
 
 The command `inside.py ARGUMENT` runs in this interpreter, because starting another is slow.
 The exit code is EBUSY if an inherited filter has a listener already.
-This file runs as a script on x86-64, and imports only the standard library and `inside.py`.
+This file runs as a script, and imports only the standard library and `inside.py`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ import struct
 import sys
 
 INSIDE = "inside.py"
-_SYS_SECCOMP, _SET_MODE_FILTER = 317, 1
+_SYS_SECCOMP = 277 if os.uname().machine == "aarch64" else 317
+_SET_MODE_FILTER = 1
 _PR_SET_NO_NEW_PRIVS = 38
 _INSTRUCTION_SIZE = 8
 

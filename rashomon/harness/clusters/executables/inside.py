@@ -29,8 +29,6 @@ keys:
                     when they exit. If empty, they use the machine's `/tmp` and `/dev/shm`
     variables       the names of the environment variables that were set for the programs. Other variables are inherited
                     from the caller, and `suitable_environment` adapts them
-    record          if not empty, the programs run under `strace`, and this new directory receives the trace for
-                    `rashomon.harness.clusters.power`
     interactive     whether the program is attached to this process's standard input and terminal
     open_input      whether any other program gets an empty pipe as its standard input, instead of `/dev/null`
     view            if not null, the programs get this private view of all files; see `private_files.py`
@@ -54,18 +52,17 @@ import socket
 import struct
 import subprocess
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
 if TYPE_CHECKING or __package__:
-    from rashomon.harness.clusters.executables import private_files, process_numbers, shared_mounts, traced_start
+    from rashomon.harness.clusters.executables import private_files, process_numbers, shared_mounts
 else:
     sys.path.append(str(Path(__file__).parent))
     import private_files
     import process_numbers
     import shared_mounts
-    import traced_start
 
 _CLONE_NEWNS, _CLONE_NEWUTS, _CLONE_NEWIPC, _CLONE_NEWUSER = 0x00020000, 0x04000000, 0x08000000, 0x10000000
 _CLONE_NEWPID, _CLONE_NEWNET = 0x20000000, 0x40000000
@@ -256,8 +253,7 @@ def _exit_code(status: int) -> int:
 def run_programs(config: dict[str, Any], lifeline: int, last_id: int) -> NoReturn:
     """Act as PID 1 of the namespace: start the programs with IDs above `last_id`, and exit as soon as any of them exits."""
     # Some containers do not allow this mount, but most programs work without it.
-    if _libc.mount(b"proc", b"/proc", b"proc", 0, None) and config["record"]:
-        sys.exit("strace needs a private /proc, which cannot be mounted here: remove `power: true` and `sync-fails`")
+    _libc.mount(b"proc", b"/proc", b"proc", 0, None)
     process_numbers.continue_after(last_id, Path(config["hosts"]).parent)
     programs = _MemberPrograms(config)
     programs.prepare()
@@ -282,7 +278,6 @@ class _MemberPrograms:
         # Garbage collection would reap the processes, and lose their exit codes.
         self._processes: list[subprocess.Popen[bytes]] = []
         self._name_by_pid: dict[int, str] = {}
-        self._exit_file_by_pid: dict[int, int] = {}  # see `traced_start.END_STRACE`
         self._stopping_pids: set[int] = set()
         self._awaits_servers = False
         self._final_code: int | None = None
@@ -305,27 +300,11 @@ class _MemberPrograms:
         unfinished.unlink()
 
     def start(self) -> None:
-        if self._config["record"] and self._config["view"]:
-            traced_start.begin_record(Path(self._config["record"]), self._config["view"]["changes"], root="")
-        elif self._config["record"]:
-            traced_start.begin_record(Path(self._config["record"]), self._directory)
-        for number, (name, command) in enumerate(self._config["run"].items()):
-            pid = self._spawn_traced(command, number) if self._config["record"] else self._spawn(command)
-            self._name_by_pid[pid] = name
+        _libc.syncfs(-1)  # fails, but tells an undo log that the present files count as synced
+        for name, command in self._config["run"].items():
+            self._name_by_pid[self._spawn(command)] = name
 
-    def _spawn_traced(self, command: list[str], number: int) -> int:
-        calls_file = traced_start.open_for_all(Path(self._config["record"], f"{number}.calls"))
-        exit_file = traced_start.open_for_all(Path(self._config["record"], f"{number}.exit"))
-        ending = traced_start.END_STRACE_ON_FAILURE if self._config["daemons"] else traced_start.END_STRACE
-        tracing = [*traced_start.STRACE, "-o", f"/proc/self/fd/{calls_file}"]
-        tracing += ["sh", "-c", ending, f"/proc/self/fd/{exit_file}"]
-        if traced_start.WRITES_INTERCEPTED in os.environ:
-            tracing.remove("--seccomp-bpf")
-        pid = self._spawn([*tracing, *command], (calls_file, exit_file))
-        self._exit_file_by_pid[pid] = exit_file
-        return pid
-
-    def _spawn(self, command: list[str], files: Sequence[int] = ()) -> int:
+    def _spawn(self, command: list[str]) -> int:
         no_input = subprocess.PIPE if self._config.get("open_input") else subprocess.DEVNULL
         try:
             process = subprocess.Popen(
@@ -335,7 +314,7 @@ class _MemberPrograms:
                 stdin=None if self._config["interactive"] else no_input,
                 start_new_session=not self._config["interactive"],
                 preexec_fn=self._switch_user,
-                pass_fds=[*files, *self._config.get("files", ())],
+                pass_fds=self._config.get("files", ()),
             )
         except OSError as error:
             print(f"{command[0]} cannot be started: {error.strerror}", file=sys.stderr, flush=True)
@@ -370,8 +349,7 @@ class _MemberPrograms:
                 os._exit(self._last_failure if self._final_code is None else self._final_code)
             if not pid:
                 return
-            saved_code = os.pread(self._exit_file_by_pid[pid], 9, 0) if pid in self._exit_file_by_pid else b""
-            code = int(saved_code) if saved_code else _exit_code(status)
+            code = _exit_code(status)
             if self._config["daemons"] and not (code and pid in self._name_by_pid):
                 if code and code - 128 not in _DISMISSALS:
                     self._last_failure = code
@@ -410,7 +388,8 @@ def _stop_each_thread() -> None:
     """
     if not hasattr(_libc, "tgkill"):  # before glibc 2.30
         return
-    for process in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208
+    others = set(os.listdir("/proc")) - {"1"}  # noqa: PTH208 - under strace, even PID 1 would obey SIGSTOP
+    for process in filter(str.isdigit, others):
         with contextlib.suppress(OSError):  # the process has exited
             for thread in Path("/proc", process, "task").iterdir():
                 _libc.tgkill(int(process), int(thread.name), signal.SIGSTOP)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.hosts.docker.build_failures import BuildError
@@ -38,7 +39,6 @@ from rashomon.harness.clusters.interception import launcher
 from rashomon.harness.clusters.interception.services import Interceptors
 from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.compose.file import ComposeFile, Instance
 from rashomon.harness.systems.compose.system import IMAGE, ComposeSystem
 from rashomon.harness.systems.death import last_line
@@ -402,7 +402,7 @@ class Services(Host):
                     start_new_session=True,
                 )
 
-        return ScriptProcess(spawn, log)
+        return ScriptProcess(spawn, log, self._interceptors.running_script(place.replica))
 
     @property
     def program_clocks(self) -> ShiftedClocks | None:
@@ -412,8 +412,12 @@ class Services(Host):
     def real_disks(self) -> LocalDisks:
         return self._interceptors.disks
 
-    def begin_tracing(self) -> bool:
-        return self._interceptors.begin_tracing()
+    def sync_files(self) -> None:
+        """Let the present files count as synced. Many images initialize their data at their first start, and Linux would
+        have stored it long before a real power loss.
+        """
+        for name in self.instances:
+            self._interceptors.sync_files(name)
 
     def check_helpers(self) -> None:
         self._interceptors.check()

@@ -19,6 +19,7 @@ from typing import IO, Any
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, ReplicaState
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.children import READY_SECONDS
 from rashomon.harness.clusters.detached.controller_client import stop_container_controller
 from rashomon.harness.clusters.hosts.docker import compose
@@ -33,7 +34,6 @@ from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.standing_service import StandingService
 from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.control_port import read_status
 from rashomon.harness.systems.system import Place, System
 from rashomon.node.registry import UnknownName
@@ -109,7 +109,7 @@ class Containers(Host):
         containers = self.engine.containers()
         (place,) = (place for place in places_of(containers) if place.replica == replica)
         container_id = containers[replica].id
-        wait_until(lambda: bool(read_status(place)) or not self.engine.container(container_id).running, READY_SECONDS)
+        wait_until(lambda: read_status(place) or not self.engine.container(container_id).running, READY_SECONDS)
         return bool((read_status(place) or {}).get("host", {}).get("has_manual_writes"))
 
     def _bring_up(self, project: str, parts: Sequence[str]) -> None:

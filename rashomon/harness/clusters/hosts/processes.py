@@ -20,7 +20,6 @@ from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.executables.inside import PREPARED_ELSEWHERE, PREPARING
 from rashomon.harness.clusters.executables.listening_ports import read_listening_ports
 from rashomon.harness.clusters.executables.process_numbers import REPEATED_IDS
-from rashomon.harness.clusters.executables.traced_start import WRITES_INTERCEPTED
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
@@ -47,6 +46,7 @@ class Processes(Host):
         """Changes the command of each replica and script, for example to trace it."""
         self._clocks: ShiftedClocks | None = None
         self._server: CallConnection | None = None
+        self._is_traced = False
         self._disks = LocalDisks()
         self._stops: dict[str, CleanStop] = {}
         self._log_by_replica: dict[str, Path] = {}
@@ -86,7 +86,7 @@ class Processes(Host):
             Path(PREPARING.format(directory)).touch()
         if self._server is None:
             self._start_call_server(system)
-        self._disks.before_start(place.replica, directory, programs.record, system.harness_files, programs.project)
+        self._disks.before_start(place.replica, directory, system.harness_files, programs.project, system.is_traced)
         self._disks.archive_files(place.replica, programs)
         if Interception.POINTS in system.interceptions.get(place.replica, Interception(0)):
             self._disks.watch_first_start(place.replica)
@@ -107,7 +107,9 @@ class Processes(Host):
                 clocks=clocks,
                 disks=system.expects_disk_faults,
                 points=any(Interception.POINTS in need for need in needs),
+                undo=system.is_traced,
             )
+            self._is_traced = system.is_traced
             self._clocks = ShiftedClocks(self._server) if clocks else None
             self._disks.server = self._server if system.expects_disk_faults else None
 
@@ -118,13 +120,13 @@ class Processes(Host):
 
     def _spawn(self, name: str, replica: str, programs: Programs) -> subprocess.Popen[bytes]:
         (command,) = [self._enter(replica, programs)] if self._enter else programs.commands.values()
-        environment, files = dict(programs.environment), list(programs.files)
-        if self._server and name == replica:  # scripts keep the true clock and a healthy disk
-            command, files = self._server.wrap(replica, command), [self._server.descriptor]
-            if self._disks.server:
-                environment[WRITES_INTERCEPTED] = "1"
-        command = self.wrap_command(command)
-        return self._children.spawn(name, command, environment, files=files, is_supervised=self._enter is not None)
+        files = list(programs.files)
+        is_traced_script = self._is_traced and not programs.installs_filter  # an undo log must see its syncs too
+        if self._server and (name == replica or is_traced_script):
+            command = self._server.wrap(replica if name == replica else f"{replica}/script", command)
+            files.append(self._server.descriptor)
+        command, is_supervised = self.wrap_command(command), self._enter is not None
+        return self._children.spawn(name, command, programs.environment, files=files, is_supervised=is_supervised)
 
     def kill(self, replica: str) -> None:
         self._children.kill(replica)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from pathlib import Path
 
 from rashomon.harness.systems.death import last_output_of
@@ -16,13 +17,23 @@ _QUOTED_LINES = 3
 class ScriptProcess:
     """One execution of a script. Successive executions append to the same log."""
 
-    def __init__(self, spawn: Callable[[], subprocess.Popen[bytes]], log: Path) -> None:
+    def __init__(
+        self,
+        spawn: Callable[[], subprocess.Popen[bytes]],
+        log: Path,
+        context: AbstractContextManager[None] | None = None,
+    ) -> None:
         """Start the script. `spawn` must direct its output to `log`, and run it under a program that ends all its processes
         on SIGTERM or at the end of standard input, such as `executables/inside.py`.
+
+        `context` lasts as long as the script.
         """
         self._log = log
         self._log_start = log.stat().st_size if log.exists() else 0
-        self._process = spawn()
+        with ExitStack() as stack:
+            stack.enter_context(context or nullcontext())
+            self._process = spawn()
+            self._context = stack.pop_all()
 
     def exit_code(self) -> int | None:
         """Return the exit code, or None if the script is still running."""
@@ -47,3 +58,4 @@ class ScriptProcess:
         if self._process.stdin:
             self._process.stdin.close()
         self._process.wait()
+        self._context.close()

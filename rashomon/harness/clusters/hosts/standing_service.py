@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.children import READY_SECONDS
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.system import Place
 

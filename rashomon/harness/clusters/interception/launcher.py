@@ -12,12 +12,12 @@ Rashomon needs no compiler.
 
 from __future__ import annotations
 
-import errno
 import socket
 import struct
 from collections.abc import Sequence
 
 from rashomon.harness.clusters.call_connection import NEW_LISTENER
+from rashomon.harness.linux.seccomp import INSTRUCTION_SIZE
 
 PATH = "/.rashomon-launcher"
 """Where the launcher is mounted in a service."""
@@ -28,8 +28,6 @@ _LOAD_ADDRESS = 0x400000
 _ELF_HEADER, _PROGRAM_HEADER = struct.Struct("<16sHHIQQQIHHHHHH"), struct.Struct("<IIQQQQQQ")  # see elf(5)
 _ET_EXEC, _EM_X86_64, _PT_LOAD, _PT_GNU_STACK = 2, 62, 1, 0x6474E551
 _READ_AND_EXECUTE, _READ_AND_WRITE = 5, 6
-_BPF_INSTRUCTION = struct.Struct("<HBBI")  # an operation, the jumps if true and if false, and an operand
-_LOAD, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
 
 LISTING = """
                      | start:
@@ -140,21 +138,7 @@ def executable() -> bytes:
     )
 
 
-def without_asynchronous_io(seccomp_filter: bytes) -> bytes:
-    """Extend a filter, which may be empty, so that Linux AIO and io_uring are unavailable even before strace is attached."""
-    tests = [
-        (_LOAD, 0, 0, 4),  # the architecture
-        (_JUMP_IF_EQUAL, 0, 4, 0xC000003E),  # x86-64
-        (_LOAD, 0, 0, 0),  # the number of the call
-        (_JUMP_IF_EQUAL, 1, 0, 206),  # io_setup
-        (_JUMP_IF_EQUAL, 0, 1, 425),  # io_uring_setup
-        (_RETURN, 0, 0, 0x00050000 | errno.ENOSYS),
-    ]
-    allow = _BPF_INSTRUCTION.pack(_RETURN, 0, 0, 0x7FFF0000)
-    return b"".join(_BPF_INSTRUCTION.pack(*test) for test in tests) + (seccomp_filter or allow)
-
-
 def instructions(seccomp_filter: bytes, paths: Sequence[bytes], flags: int = NEW_LISTENER) -> bytes:
     """Return the packet that lets the launcher continue. It executes the first of `paths` that can be executed."""
-    header = struct.pack("<H2xI8x", len(seccomp_filter) // _BPF_INSTRUCTION.size, flags)
+    header = struct.pack("<H2xI8x", len(seccomp_filter) // INSTRUCTION_SIZE, flags)
     return header + seccomp_filter + b"\0".join(paths) + b"\0\0"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shlex
-import shutil
 import sys
 from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
@@ -12,9 +11,7 @@ from typing import Any
 
 from rashomon.harness.clusters.call_connection import why_no_call_server
 from rashomon.harness.clusters.interception import launcher
-from rashomon.harness.clusters.interception.interceptor import RECORDS
 from rashomon.harness.files import PACKAGE_DIRECTORY
-from rashomon.harness.in_runner import is_in_runner
 from rashomon.harness.systems.interception import Interception
 
 Definition = dict[str, Any]
@@ -78,18 +75,13 @@ def add_launcher(service: Definition, image: Mapping[str, Any], launcher_file: P
 
 def add_interceptor(holder: Definition, name: str, need: Interception) -> None:
     """Make the holder of the container `name` run the interceptor too."""
-    strace = Path(shutil.which("strace") or "strace").resolve() if Interception.SYNCS in need else None
     arguments = {
         "name": name,
         "clocks": Interception.CLOCKS in need,
         "disks": Interception.DISK_CALLS in need,
         "points": Interception.POINTS in need,
-        "strace": str(strace or ""),
+        "undo": Interception.SYNCS in need,
     }
     python = str(Path(sys.executable).resolve())
     holder["entrypoint"] = [python, "-I", "-c", _PROGRAM, json.dumps(arguments), *holder["entrypoint"]]
     holder["cap_add"] = [*holder["cap_add"], "SYS_PTRACE"]
-    mounted = [Path(volume.partition(":")[0]) for volume in holder["volumes"]]
-    holder["volumes"] = [*holder["volumes"], str(RECORDS)]
-    if strace and not is_in_runner() and not any(strace.is_relative_to(path) for path in mounted):
-        holder["volumes"].append(f"{strace}:{strace}:ro")

@@ -6,29 +6,27 @@ import json
 import os
 import socket
 import threading
-from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.faults.parallel import in_parallel
 from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites
 from rashomon.faults.real_disks import DamagedFile, FileDamage
-from rashomon.harness.clusters import power
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.disks.local import LocalDisks
-from rashomon.harness.clusters.disks.survey import ReplicaSurvey, SurveyedFile, ValueSearch
+from rashomon.harness.clusters.disks.survey import Loss, LostFile, ReplicaSurvey, SurveyedFile, ValueSearch
 from rashomon.harness.clusters.interception import launcher, project
 from rashomon.harness.clusters.interception.interceptor import SOCKET
 from rashomon.harness.clusters.interception.project import Definition
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.interception import Interception
 
 _CONNECT_SECONDS = 30.0
 _RESPONSE_SECONDS = 300.0
-"""The time limit of a request. Copying a volume or replaying a trace can take long."""
+"""The time limit of a request. Rolling back large files can take long."""
 _USE_A_VOLUME = "faults affect only the files in volumes, so put its data directory in one"
 
 
@@ -45,6 +43,8 @@ class Interceptors:
         self._needs, self._directory, self._last_error = needs, directory, last_error
         self._connections: dict[str, _InterceptorConnection] = {}
         self._files: dict[str, _VolumeFiles] = {}
+        self._script_places: list[str] = []
+        """The container of each running script."""
         self.disks = LocalDisks()
         self.disks.server = self if any(Interception.DISK_CALLS in need for need in needs.values()) else None
         self.clocks = ShiftedClocks(self) if any(Interception.CLOCKS in need for need in needs.values()) else None
@@ -61,8 +61,6 @@ class Interceptors:
             raise ClusterError(
                 f"clock faults, disk faults, crash points and power loss cannot affect {name}, because {problem}"
             )
-        if Interception.SYNCS in need and (problem := power.why_no_tracing()):
-            raise ClusterError(f"`power: true` and `sync-fails` need strace for this system, but {problem}")
         assert holder is not None
         if not (file := self._directory() / ".launcher").exists():  # the other names belong to services
             file.write_bytes(launcher.executable())
@@ -89,18 +87,20 @@ class Interceptors:
             if Interception.POINTS in self._needs[name]:
                 self.disks.watch_first_start(name)
 
-    def begin_tracing(self) -> bool:
-        """Start to trace the containers that can lose unsynced data. Returns whether there are any."""
+    def sync_files(self, name: str) -> None:
+        if name in self._connections and Interception.SYNCS in self._needs[name]:
+            self.request("sync", replica=name)
 
-        def begin(name: str) -> None:
-            try:
-                self._connections[name].request("begin_tracing")
-            except ClusterError as error:
-                raise ClusterError(f"cannot trace the syncs of {name}: {error}", replica=name) from error
-
-        traced = [name for name in self._connections if Interception.SYNCS in self._needs[name]]
-        in_parallel(begin, traced)
-        return bool(traced)
+    @contextmanager
+    def running_script(self, name: str) -> Iterator[None]:
+        """A script in a container bypasses the filter, and may have synced any file when it ends or is killed."""
+        self._script_places.append(name)
+        try:
+            yield
+        finally:
+            with suppress(ClusterError):  # the next power loss fails too
+                self.sync_files(name)
+            self._script_places.remove(name)
 
     def before_kill(self, name: str) -> None:
         if connection := self._connections.get(name):
@@ -110,6 +110,8 @@ class Interceptors:
     def lose_unsynced(self, name: str) -> int:
         if Interception.SYNCS not in self._needs.get(name, Interception(0)):
             raise ClusterError(f"{name} was started without tracing its syncs: list the power loss in a campaign")
+        if name in self._script_places:
+            self.sync_files(name)
         return self.disks.lose_unsynced(name)
 
     def request(self, request: str, **arguments: Any) -> Any:
@@ -185,14 +187,14 @@ class _VolumeFiles:
             raise ClusterError(f"{self._name} has no volume: {_USE_A_VOLUME}")
         return {"mounts": self.mounts}
 
-    def drop_failed_writes(self) -> power.Loss:
-        return _loss_in(self._request("roll_back", only_failed=True))
+    def drop_failed_writes(self) -> Loss:
+        return _loss_in(self._request("drop_failed_writes"))
 
     def crash(
         self, search: ValueSearch, loses_power: bool, partial: PartialWrites = NO_PARTIAL_WRITES
-    ) -> tuple[power.Loss, ReplicaSurvey]:
+    ) -> tuple[Loss, ReplicaSurvey]:
         if not (self.has_own_volume or loses_power):
-            return power.Loss(0, {}), ReplicaSurvey()
+            return Loss(0, {}), ReplicaSurvey()
         response = self._request("crash", **search._asdict(), loses_power=loses_power, partial=partial)
         files, *flags = response["survey"]
         return _loss_in(response), ReplicaSurvey([SurveyedFile(*file) for file in files], *flags)
@@ -205,11 +207,8 @@ class _VolumeFiles:
     def discard_trace(self) -> None:
         self._request("discard_trace")
 
-    def last_calls(self) -> bytes:
-        return str(self._request("last_calls") or "").encode("latin-1")
 
-
-def _loss_in(response: Mapping[str, Any]) -> power.Loss:
-    files = [power.LostFile(*file) for file in response["files"]]
+def _loss_in(response: Mapping[str, Any]) -> Loss:
+    files = [LostFile(*file) for file in response["files"]]
     files = [file._replace(partial=file.partial and PartialFile(*file.partial)) for file in files]
-    return power.Loss(sum(file.lost_bytes for file in files), response["kept"], files)
+    return Loss(sum(file.lost_bytes for file in files), response["kept"], files)

@@ -157,7 +157,6 @@ class Namespaces(ClusterNetwork):
             prepare=programs.prepare,
             temporary=programs.temporary,
             variables=programs.environment,
-            record=programs.record,
             view=view,
             daemons=programs.project is not None,
             open_input=programs.has_open_input,

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import PurePosixPath
+from typing import NamedTuple
 
 from rashomon.faults.processes import STILL_STARTING
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
@@ -21,6 +22,7 @@ from rashomon.harness.text import counted, list_names
 
 _MAX_LISTED = 3
 _MIN_MESSAGE_WORDS = 2
+_MAX_WORDS_OF_TYPE = 3  # as in `java io EOFException`
 _SOURCE_FILE = re.compile(r"(\w+\.(?:rs|c|cc|cpp)):\d")
 _MAX_ERROR_WORDS = 20
 _VARIABLE_PARTS = re.compile(
@@ -58,6 +60,26 @@ def explain_failed_starts(
     if not all(_only_stops(fault) or recorded_fault_traits(fault.fault).category == "link" for fault in faults):
         return list(checks)
     return [replace(check, findings=list(map(explained, check.findings))) for check in checks]
+
+
+class RootError(NamedTuple):
+    error: str
+    """The words of the error that are the same in every run."""
+    files: list[str]
+    """The names of the files that the error names, and in which the replica had lost unsynced bytes."""
+
+
+def root_of_failed_start(finding: Finding, faults: Sequence[RecordedInjection]) -> RootError | None:
+    """Return the facts of a finding that `explain_failed_starts` has explained, or None for any other finding."""
+    crash, explanation = finding.replica_exit, finding.explanation
+    if not (crash and explanation and explanation.cause_kind.startswith(FAILED_START)):
+        return None
+    words, *places = explanation.cause_kind.removeprefix(FAILED_START).split(PLACE_MARK)
+    stops = [fault for fault in faults if crash.replica in fault.targets and fault.began <= (finding.prefix_end or 0)]
+    lost = (name for fault in stops for name, _ in _lost_files(crash.replica, fault) if _names(crash.error, name))
+    has_message = len(words.split()) > _MAX_WORDS_OF_TYPE and len(places) < 2  # see `_cause_kind`
+    error = words if has_message else " in ".join([words, *places[:1]])
+    return RootError(error, sorted({PurePosixPath(name).name for name in lost}))
 
 
 def _unfinished_restart(
@@ -144,6 +166,11 @@ def _explain(
         loss = f"{replica} lost {', '.join(amounts[:_MAX_LISTED])} that were not synced"
         if more := len(amounts[_MAX_LISTED:]):
             loss += f", and unsynced bytes of {counted(more, 'more file')}"
+        if early := [name for name, _ in named or lost if name in fault.setup_files(replica)]:
+            loss += (
+                f". {list_names(early)} {'date' if early[1:] else 'dates'} from before the first request, so this takes a "
+                "power loss soon after the set-up"
+            )
         if named and not _has_survived_loss(replica, error, faults):
             effect = "discarded its unsynced writes"
         facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error

@@ -91,7 +91,9 @@ def too_few_copies(path: WritePath) -> FoundCause | None:
     if not (_would_majority_have_helped(path) and all(path.lacks(node, path.proved_ns) for node in others)):
         return None
     verb = "acknowledged" if path.missed.witness is path.missed.write else "exposed"
-    when = "before any other replica had it" if len(holders) == 1 else f"when only {name_replicas(holders)} had it"
+    when = (
+        "before any other replica had it" if holders == [path.origin] else f"when only {name_replicas(holders)} had it"
+    )
     is_damage = path.is_gone or guarantee_of(path.anomaly) != READS_CURRENT
     kind = "" if is_damage and _only_restart_equal_replicas(path) else TOO_FEW_COPIES
     return FoundCause(f"{path.origin} {verb} the write {when}{_describe_successor(path)}", kind=kind)
@@ -177,7 +179,8 @@ def elected_without_write(path: WritePath) -> FoundCause | None:
         return None
     holders = {node: since for node, since in path.holders(takeover.noticed_ns).items() if node in path.peers}
     restarted = [node for node in _may_have_lost(path, takeover.noticed_ns) if node in holders]
-    phrase = f"{takeover.replica} took over without the write"
+    is_promoted = any(takeover.replica == promotion.new_primary for promotion in path.run.timeline.promotions)
+    phrase = f"{takeover.replica} {'was promoted' if is_promoted else 'took over'} without the write"
     kind = ""
     if restarted:
         phrase += f", after {name_replicas(restarted)} had received it and restarted"

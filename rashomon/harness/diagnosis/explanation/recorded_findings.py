@@ -49,6 +49,7 @@ class RecordedCluster:
     part_by_replica: Mapping[str, str]
     is_plain: bool = False
     """Whether every message is known to show its values as text, as those of the built-in protocols do."""
+    routers: Sequence[str] = ()
 
 
 def is_about_a_value(finding: Finding) -> bool:
@@ -74,7 +75,13 @@ class RecordingExplainer:
             return None
         timeline = Timeline(read_roles(cluster.statuses, self._end_ns, self._faults), self._faults)
         return RecordedRun(
-            cluster.recording, self._values, timeline, self._faults, cluster.part_by_replica, cluster.is_plain
+            cluster.recording,
+            self._values,
+            timeline,
+            self._faults,
+            cluster.part_by_replica,
+            cluster.is_plain,
+            cluster.routers,
         )
 
     def explain(self, finding: Finding) -> MessageExplanation | None:

@@ -109,8 +109,8 @@ class WritePath:
     def keepers(self, last_ns: float) -> list[str]:
         """Return the nodes that had the write by a time, without an origin that seems to have only passed it on."""
         holders = list(self.holders(last_ns))
-        has_relayed = len(holders) > 1 and self.may_have_relayed and not self.run.replicates(self.origin)
-        return [node for node in holders if not (has_relayed and node == self.origin)]
+        is_relay = self.origin in self.run.routers or (self.may_have_relayed and not self.run.replicates(self.origin))
+        return [node for node in holders if not (len(holders) > 1 and is_relay and node == self.origin)]
 
     @cached_property
     def earlier_reads(self) -> list[HistoryOperation]:

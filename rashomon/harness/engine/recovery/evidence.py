@@ -13,7 +13,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Hashable, Iterator, Sequence
+import time
+from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
 from typing import Any
@@ -39,7 +40,7 @@ from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
 from rashomon.harness.history.values import canonical
 from rashomon.harness.systems.by_name import system_of
-from rashomon.harness.systems.system import EVENTUAL, System
+from rashomon.harness.systems.system import WEAK_MODELS, System
 from rashomon.harness.text import shorten
 from rashomon.harness.workloads.final_readers import FinalReadRound
 from rashomon.harness.workloads.workload import FinalOperation, keys_of, operation_of, written_keys
@@ -54,11 +55,18 @@ _LONGER_WAIT = "raise `recovery_seconds` if the system needs more time"
 class VerifiedFinalReads(PatientFinalReads):
     """Final reads that also record whether the data was seen again, and whether the replicas caught up."""
 
-    def __init__(self, *args: Any, unhealed: Sequence[str], known: KnownDamage | None = None) -> None:
-        """`unhealed` has a message for each fault that could not be healed."""
+    def __init__(
+        self,
+        *args: Any,
+        unhealed: Sequence[str],
+        known: KnownDamage | None = None,
+        revise: Callable[[Sequence[Event]], Sequence[Event]] = lambda events: events,
+    ) -> None:
+        """`unhealed` has a message for each fault that could not be healed. See `PhaseControls` for the others."""
         super().__init__(*args)
         self._unhealed = unhealed
         self._known = known
+        self._revise = revise
         self._changed = self._clients.changed_keys()
         self._operations: list[FinalOperation] = []
         self._diverted: list[FinalOperation] = []
@@ -282,6 +290,7 @@ class VerifiedFinalReads(PatientFinalReads):
             self._repeat_while_writes_are_missing(operations)
 
     def _keys_with_missing_writes(self, events: Sequence[Event], since: int) -> Collection[str]:
+        events = self._revise(events)
         keys = set(super()._keys_with_missing_writes(events, since))
         self._missing = []
         suspects = keys | _keys_with_different_results(events) if self._must_catch_up else set()
@@ -318,7 +327,8 @@ class VerifiedFinalReads(PatientFinalReads):
         if self._known is None:
             return False
         has_lag = any(gap.holder for gap in self._missing)
-        return self._known.has_replica_behind if has_lag else self._known.has_loss
+        is_known = self._known.has_replica_behind if has_lag else self._known.has_loss
+        return is_known or time.time() >= self._known.waits_until
 
     def _settled_state(self) -> Hashable | None:
         return None if self._missing else super()._settled_state()
@@ -343,7 +353,7 @@ class VerifiedFinalReads(PatientFinalReads):
     def _allows_conflicts(self) -> bool:
         """Whether a write may lose against any other write of its key, as under `consistency: eventual`."""
         has_eventual_checker = self._workload.eventual_checker in self._spec.checks.checkers
-        return has_eventual_checker and self._must_catch_up and self._system.consistency == EVENTUAL
+        return has_eventual_checker and self._must_catch_up and self._system.consistency in WEAK_MODELS
 
     @cached_property
     def _system(self) -> System:

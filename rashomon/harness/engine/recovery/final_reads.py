@@ -114,7 +114,7 @@ class PatientFinalReads:
         """Examine the last round of step 3, which begins at the position `since`."""
 
     def _is_damage_known(self) -> bool:
-        """Return whether an earlier run has waited in vain for data like that which is missing now."""
+        """Return whether an earlier run has waited in vain for data like that which is missing now, or the time is up."""
         return False
 
     def _retry_until_any_succeeds(self, operations: Sequence[FinalOperation]) -> int:
@@ -185,7 +185,7 @@ class PatientFinalReads:
             elif not self._seconds_left:
                 why = "`recovery_seconds` has expired"
             elif waited_seconds >= _BRIEF_WAIT_SECONDS and self._is_damage_known():
-                why = "an earlier run has waited for such writes in vain"
+                why = "the search does not wait longer for such writes"
                 self._waited_seconds = round(waited_seconds)
                 self._record(STOPPED_WAITING, f"the wait ends after {self._waited_seconds} s")
             is_last = why is not None

@@ -36,6 +36,7 @@ class ReplicaRecovery:
         self._uses_only_leader = uses_only_leader
         serving: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
         self._awaited = [name for name in serving if not cluster.changes_members or name in cluster.known_members]
+        self._awaited += getattr(cluster, "backends", ())
         finals = [] if uses_only_leader else workload.final_operations(clients.used_keys(), clients.present_replicas)
         self._probe = finals[0].operation if finals else None
 

@@ -21,8 +21,8 @@ can set.
 2. The search tries each fault pattern of `playbook.yaml` once, beginning with those that fill the consistency report.
    All but the long outages have `skip_idle_time`. The patterns also isolate, pause and kill each other service that the
    request used. If the replicas have no leader and talked only to those services, faults of the links between replicas
-   are left out. The latency, the number of clients and the kinds of value follow from earlier runs (`Learned` in
-   `state.py`).
+   are left out. The latency and the waits follow from the measured times, and the number of clients and the kinds of
+   value from earlier runs (`Learned` in `state.py`).
 3. Each replica gets a client that only reads the latest write, and `register` uses both shared and private keys. A
    pattern whose run could not have seen a stale read is repeated once.
 4. Once every pattern has been tried, about half of their runs keep their fault for at least 20 seconds under heavy

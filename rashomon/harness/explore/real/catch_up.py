@@ -3,9 +3,6 @@
 The opening hits the leader, and a system without failover takes no writes meanwhile. These runs hit a follower instead, or
 each replica in turn if the leader is unknown. They fill the row "replicas recover" of the consistency report. If the
 leader is unknown, they also make sure that it is hit.
-
-A further run tests the data under power loss if the replicas did not return after one. Many products do not sync an ID that
-they write at their first start, and that would hide whether they keep their writes.
 """
 
 from __future__ import annotations
@@ -14,15 +11,10 @@ from collections.abc import Iterator, Sequence
 
 from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
 from rashomon.harness.diagnosis.cell_evidence import SPARED_LEADER
-from rashomon.harness.diagnosis.consistency import kept_cluster_down
-from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS
 from rashomon.harness.diagnosis.held_rules import REACHED_DATA
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import (
     CATCH_UP_RUNS,
-    FIRST_OF_THEIR_KIND,
-    LATER_POWER_LOSS,
-    LATER_POWER_LOSS_PATTERN,
     FaultPattern,
     Faults,
     longest_seconds,
@@ -31,6 +23,7 @@ from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.history.counts import LEADER_HITS, MISSED_WRITES
 from rashomon.harness.run_result import RunGuarantees
+from rashomon.harness.systems.routers import members_behind_routers
 
 
 def catch_up_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Trial]:
@@ -45,22 +38,6 @@ def catch_up_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Tr
         name = run.name if has_leader else run.name_without_leader
         if choice := plan.with_pattern(name, _as_pattern(stages)):
             yield Trial("shape", subject, choice, run.name, is_first_pass=True, is_opening=True)
-    is_due = f"{subject} {LATER_POWER_LOSS}" not in state.runs_by_shape and _is_power_loss_blocked(state, subject)
-    if is_due and (choice := plan.with_pattern(LATER_POWER_LOSS, LATER_POWER_LOSS_PATTERN)):
-        yield Trial("shape", subject, choice, LATER_POWER_LOSS, is_first_pass=True, is_opening=True)
-
-
-def _is_power_loss_blocked(state: SearchState, subject: int) -> bool:
-    """Return whether the replicas did not return after a plain power loss of all, and after no other such fault."""
-    kinds = {
-        kind
-        for run in state.runs
-        if run.subject == subject and run.guarantees and set(run.patterns) & set(FIRST_OF_THEIR_KIND)
-        for damage in run.guarantees.damage
-        if kept_cluster_down(damage)
-        for kind in damage.faults
-    }
-    return kinds == {POWER_LOSS}
 
 
 def _needs_follower(results: Sequence[RunGuarantees], kind: str) -> bool:
@@ -86,7 +63,7 @@ def _may_have_spared_leader(results: Sequence[RunGuarantees], kind: str) -> bool
 
 def _replicas_of(plan: Plan) -> Sequence[str]:
     case = plan.subject.case(plan.without_faults(next(iter(plan.subject.workloads))))
-    return case.initial_members
+    return members_behind_routers(plan.subject.system, case)
 
 
 def _in_turn(stage: Faults, replicas: Sequence[str]) -> list[Faults]:

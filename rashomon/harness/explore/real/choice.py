@@ -33,6 +33,16 @@ class Load:
 
 
 @dataclass(frozen=True)
+class Allowances:
+    """The campaign keys with which a run allows what a finding has already shown (see `allowances.py`)."""
+
+    consistency: str = ""
+    levels: dict[str, str] = field(default_factory=dict)
+    synced_setup: bool = False
+    synced_files: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
 class Stage:
     """One of several fault patterns in a run (see `stages.py`)."""
 
@@ -67,6 +77,7 @@ class RunChoice:
     has_maintenance: bool = False
     has_limits: bool = False
     """Whether the campaign's `require` applies."""
+    allowances: Allowances = field(default_factory=Allowances)
     is_value_test: bool = False
     """Whether the system may change the values, so that no model is checked."""
 

@@ -5,7 +5,8 @@ that clusters share can cause anything. Such a result counts only if it recurs a
 
 One clean repeat dismisses a stall. Any other violation may be a rare race, so its run stays `unknown` until it recurs.
 
-After the budget, a few repeats may still settle doubts. The first violation ends them, and the next invocation has the rest.
+After the last of `--runs`, a few repeats may still settle doubts. The first violation ends them, and the next
+invocation has the rest.
 """
 
 from __future__ import annotations
@@ -34,7 +35,8 @@ class Confirmations:
         for index, run in enumerate(state.runs):
             if run.due_repeat is not None:
                 confirms = index if run.doubted or run.set_aside == "postponed" else None
-                self.add(Trial("confirmation", run.subject, run.due_repeat, number=index, confirms=confirms))
+                trial = Trial("confirmation", run.subject, run.due_repeat, number=index, confirms=confirms)
+                self.add(replace(trial, attempt=run.due_attempt))
 
     def after_budget(self) -> Trial | None:
         """Return the next repeat that may exceed the budget, beginning with the worst doubt."""
@@ -53,6 +55,7 @@ class Confirmations:
         for index, run in enumerate(self._state.runs):
             run.due_repeat = choice_by_run.get(index)
         for trial in self.pending:
+            self._state.runs[_repeated_run(trial)].due_attempt = trial.attempt
             if trial.confirms is not None and not self._state.runs[trial.confirms].doubted:
                 self._state.runs[trial.confirms].set_aside = "postponed"
 
@@ -61,7 +64,7 @@ class Confirmations:
         outcome = replace(outcome, is_overloaded=False)  # later runs keep their load
         if (
             outcome.verdict == "valid"
-            or outcome.set_aside in ("faults", "missing", "untracked")
+            or outcome.set_aside in ("faults", "missing", "untracked", "accepted")
             or outcome.failed_after_violation
         ):
             return outcome
@@ -122,12 +125,13 @@ class Confirmations:
         for trial in list(self.pending):
             index = _repeated_run(trial)
             run = state.runs[index]
+            awaits_data = trial.confirms is None and run.set_aside != "earlier"
             if run.doubted and not new_damage(state, trial, run.doubted):
                 add_known_damage(state, trial, index, run.reason.removeprefix(_TO_BE_REPEATED))
                 run.doubted = []
                 run.set_aside = "load"
                 self.pending.remove(trial)
-            elif trial.confirms is None and not new_damage(state, trial, _unconfirmed_damage(state, index)):
+            elif awaits_data and not new_damage(state, trial, _unconfirmed_damage(state, index)):
                 self.pending.remove(trial)
 
     def _settle_doubts(self, trial: Trial, outcome: RunOutcome) -> None:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import PurePath
 
 from rashomon.harness.diagnosis.consistency import ConsistencyTable, TableBuilder
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, kind_of_fault, planned_kinds
+from rashomon.harness.explore.real.allowances import describe_allowances, weakened_guarantees
 from rashomon.harness.explore.real.failed_restart import why_no_restart
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
-from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.state import Learned, SearchState
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import Trial
 
@@ -48,6 +50,9 @@ def table_of_search(state: SearchState, subject: int, system: str) -> Consistenc
     """Return the table of one system, or None if none of its runs has a workload that the table describes."""
     builder = TableBuilder(system, set(state.fault_kinds.get(subject, ())), state.excluded_kinds.get(subject, {}))
     builder.unknown_kinds = state.unknown_kinds.get(subject, ())
+    allowances = state.learned.get(subject, Learned()).allowances
+    builder.weakened = weakened_guarantees(allowances)
+    builder.has_avoided_failed_start = allowances.synced_setup or bool(allowances.synced_files)
     runs = [run for run in state.runs if run.subject == subject]
     if not any(run.guarantees for run in runs):
         return None
@@ -63,7 +68,8 @@ def table_of_search(state: SearchState, subject: int, system: str) -> Consistenc
         finding = earlier.finding
         for sighting in finding.sightings if earlier.is_pending and finding.subject == subject else ():
             builder.add_finding(f"earlier finding {earlier.number + 1}", sighting, PurePath(finding.folder).name)
-    return builder.build()
+    table = builder.build()
+    return table and replace(table, allowed=tuple(describe_allowances(allowances)))
 
 
 def may_fill_table(state: SearchState, trials: Sequence[Trial]) -> bool:

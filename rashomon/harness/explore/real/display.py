@@ -46,8 +46,8 @@ class SearchDisplay(Protocol):
     def acceptance(self, outcome: RunOutcome) -> None:
         """Show which kinds of value a system has accepted."""
 
-    def interruption(self) -> None:
-        """Say that a run was interrupted and does not count."""
+    def interruption(self, is_time_up: bool) -> None:
+        """Say that a run was interrupted, and does not count."""
 
     def outcome(self, trial: Trial, outcome: RunOutcome, earlier_plan: Plan, earlier_max_clients: int | None) -> None:
         """Show a recorded outcome, and how it has changed the plan."""

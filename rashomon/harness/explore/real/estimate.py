@@ -6,20 +6,18 @@ import sys
 from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import replace
-from statistics import median
 from typing import NamedTuple
 
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.schedule import is_ending
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.stages import expected_seconds
-from rashomon.harness.explore.real.state import SearchState
+from rashomon.harness.explore.real.time_limit import overhead_seconds
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING
 from rashomon.harness.history.ballast import BallastRecord
 from rashomon.harness.history.point_coverage import PointCoverage
 
-_ASSUMED_OVERHEAD_SECONDS = 4.0
 _ANY_FILE = (("file", "*"), ("is", "written"))
 _ANY_POINT = ["write data"]
 
@@ -29,7 +27,7 @@ class FirstPassEstimate(NamedTuple):
 
     patterns: int
     fitting_patterns: int
-    """The number of these patterns whose run begins within the budget."""
+    """The number of these patterns whose run ends within the budget."""
     runs: int
     minutes: float
 
@@ -55,16 +53,6 @@ def predict_trials(search: Search, runs: int | None = None) -> Iterator[Trial]:
         copy.record(trial, replace(outcome, ballast=BallastRecord(trial.choice.ballast_mib, "complete")))
 
 
-def _overhead(state: SearchState, subject: int) -> float:
-    """Return the seconds that a system's runs take beyond `expected_seconds`.
-
-    Only valid runs count, because other runs often wait for `recovery_seconds` to expire.
-    """
-    runs = [run for run in state.runs if run.subject == subject and run.verdict == "valid"]
-    seconds = [run.overhead_seconds for run in runs if run.overhead_seconds is not None]
-    return median(seconds) if seconds else _ASSUMED_OVERHEAD_SECONDS
-
-
 def estimate_first_pass(search: Search, budget: ExplorationBudget, clusters: float = 1) -> FirstPassEstimate:
     """Estimate the rest of the first pass with the runs in between. `clusters` is the average number that run at once."""
     # A pattern has no run if it needs a workload that the search has dropped.
@@ -78,11 +66,11 @@ def estimate_first_pass(search: Search, budget: ExplorationBudget, clusters: flo
         if not untried or (trial.purpose == "shape" and not trial.is_first_pass):
             break
         tried = {(stage.subject, stage.words) for stage in (trial, *trial.later) if stage.purpose == "shape"}
-        if (budget.minutes is None or minutes < budget.minutes) and (budget.runs is None or runs < budget.runs):
+        seconds = expected_seconds(trial.choice) + overhead_seconds(search.state, trial.subject)
+        minutes += seconds / 60 / (clusters if trial.may_share_machine else 1)
+        if (budget.minutes is None or minutes <= budget.minutes) and (budget.runs is None or runs < budget.runs):
             fitting += len(untried & tried)
         untried -= tried
         if trial.purpose != "values":
             runs += 1
-        seconds = expected_seconds(trial.choice) + _overhead(search.state, trial.subject)
-        minutes += seconds / 60 / (clusters if trial.may_share_machine else 1)
     return FirstPassEstimate(patterns, fitting, runs, minutes)

@@ -6,8 +6,7 @@ import threading
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from rashomon.harness.clusters.power import why_no_tracing
-from rashomon.harness.clusters.tracing.used_files import UsedFiles
+from rashomon.harness.clusters.tracing.used_files import UsedFiles, why_no_tracing
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.display import SearchDisplay
 from rashomon.harness.explore.real.loaded_files import (
@@ -72,14 +71,15 @@ class SystemFileUse:
         self.is_separate[trial.subject] = True
 
     def may_share_files(self, trial: Trial) -> bool:
-        """Return whether rare code could use a file that the watched run has not shown."""
-        return not self.search.subjects[trial.subject].system.has_private_files
+        """Return whether rare code could use a file that the watched run has not shown. Built-in systems use none."""
+        subject = self.search.subjects[trial.subject]
+        return not (subject.system.has_private_files or subject.is_builtin)
 
     def _has_separate_files(self, trial: Trial) -> bool:
         subject = self.search.subjects[trial.subject]
         if not subject.has_movable_clusters:
             return False
-        if subject.system.has_private_files:
+        if not self.may_share_files(trial):
             return True
         if (shared := self._shared_files(trial)) is not None:
             if shared:

@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from rashomon.harness.checkers.guarantees import DELETES_KEPT, LOSSES, READS_CURRENT, REPLICAS_RECOVER, guarantee_of
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
+from rashomon.harness.diagnosis.acceptance.entries import needed_by_all
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.grouping import Sightings, acts_alike, find_group, group, is_same_loss
@@ -254,6 +255,7 @@ def _summarize(finding: RealFinding, members: Sightings) -> None:
     recorded = [member.damage.met for member in confirmed if member.damage.guarantee == finding.guarantee]
     finding.met = Counts.common(list(filter(None, recorded))) if recorded and all(recorded) else None
     finding.runs = max(1, sum({member.run: member.search_runs for member in members}.values()))
+    finding.behaviors = needed_by_all([member.damage.behaviors for member in confirmed])
     finding.was_awaited = any(member.was_awaited for member in confirmed)
 
 
@@ -336,12 +338,21 @@ def _is_same_loss(finding: RealFinding, trial: Trial, damage: Damage) -> bool:
 def sighting_in(finding: RealFinding, trial: Trial, outcome: RunOutcome) -> Damage | None:
     """Return the damage with which a version of a finding has shown it. Milder damage does not stand in for a loss."""
     for damage in damage_of(trial, outcome):
+        if trial.purpose == "reduction" and _is_other_behavior(finding, damage):
+            continue
         if _is_same_loss(finding, trial, damage):
             return damage
         is_main = damage.anomaly in finding.main_anomalies or not damage.is_confirmed
         if is_main and damage.guarantee == finding.guarantee and _may_be_same(finding, damage):
             return damage
     return None
+
+
+def _is_other_behavior(finding: RealFinding, damage: Damage) -> bool:
+    """Return whether the damage needs another kind of entry than the finding first did, as for a takeover and a power loss."""
+    first = next((sighting for sighting in finding.sightings if sighting.guarantee == finding.guarantee), damage)
+    known, shown = ({(behavior.kind, behavior.name) for behavior in item.behaviors} for item in (first, damage))
+    return bool(known and shown) and known.isdisjoint(shown)
 
 
 def count_attempt(version: Version, finding: RealFinding, trial: Trial, outcome: RunOutcome) -> Damage | None:

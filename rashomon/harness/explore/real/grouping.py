@@ -20,6 +20,7 @@ from rashomon.harness.checkers.guarantees import (
     severity_rank,
 )
 from rashomon.harness.explore.real.sightings import DamageSighting, SightingKey, effects_of, is_same_cause
+from rashomon.harness.history.scenes import SCENE_CAUSE
 
 Sightings = Sequence[DamageSighting]
 
@@ -66,6 +67,9 @@ def find_group(groups: Sequence[list[DamageSighting]], new: Sightings) -> list[D
     """Return the group that `new` joins, or None. The sightings in `new` have equal keys."""
     key = new[0].key
     candidates = [members for members in groups if members[0].key.subject == key.subject]
+    # A scene shows one bug, which says nothing about the anomalies of the workload.
+    is_scene = key.cause.startswith(SCENE_CAUSE)
+    candidates = [members for members in candidates if members[0].key.cause.startswith(SCENE_CAUSE) == is_scene]
     candidates.sort(key=lambda members: all(member.key.effects != key.effects for member in members))
     for rule in _RULES_WITH_STEPS if key.has_steps else _RULES:
         for members in candidates:

@@ -36,7 +36,6 @@ from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.saved_searches import digest_file
 from rashomon.harness.files import is_code
 from rashomon.harness.runs.run import run
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 
 OBSERVED_SECONDS = 2
 _RECOVERY_SECONDS = 2
@@ -57,9 +56,9 @@ _COMPILED_MODULES = "__pycache__"
 def directory_to_observe(subject: Subject) -> Path | None:
     """Return the directory of the user's description, or None if its replicas are not local processes of the run."""
     description = subject.description_file
-    if description is None or subject.system.is_attached or not subject.system.has_local_files:
+    if description is None or subject.is_builtin or subject.system.is_attached or not subject.system.has_local_files:
         return None
-    return None if description.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve() else description.parent
+    return description.parent
 
 
 def observe_files(

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
+from rashomon.faults.targets import LEADER
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.guarantees import LOSSES
@@ -14,10 +15,11 @@ from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.calls import read_calls
 from rashomon.harness.checkers.run.client_errors import OVERLOAD
-from rashomon.harness.checkers.run.downtime import takeovers_of
+from rashomon.harness.checkers.run.downtime import leader_outages
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.diagnosis.explanation.request_steps import attribute_findings
 from rashomon.harness.diagnosis.fault_kinds import kinds_of_faults, planned_kinds
+from rashomon.harness.explore.real.allowances import needed_allowances
 from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.point_suspects import suspects_of
@@ -36,6 +38,7 @@ from rashomon.harness.outcome import run_set_aside
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import WORKLOADS
 
 _MAY_BE_EVICTED = "Only ballast was lost. If the store evicts data by design, set `explore: {ballast_mib: 0}`."
@@ -62,6 +65,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         sentences={item.finding: _with_remarks(result.findings[item.finding].sentence, result) for item in damage},
         faults_took_effect=not ineffective_kinds,
         ineffective_kinds=ineffective_kinds,
+        allowances=needed_allowances(case, result),
         was_interrupted=result.interrupted,
         injections=len(result.injections),
         coverage=measure_coverage(result.injections) if result.verdict == "valid" else None,
@@ -116,15 +120,17 @@ def _with_measurements(
     ]
     first_fault = min((injection.begun_at for injection in result.injections), default=0)
     calls = list(read_calls(history, check_options(case)))
-    failovers = takeovers_of(
-        result.injections, calls, case.initial_members, result.counts.faults if result.counts else ()
-    )
-    longest_failover = max((round(wait.length / 1e9, 3) for wait in failovers if wait), default=None)
+    rows = result.counts.faults if result.counts else ()
+    role = make_system(case.system.name, case.system.options).leader_role or LEADER
+    outages = leader_outages(result.injections, calls, case.initial_members, rows, role)
+    failovers = [wait.length for _, wait in outages if wait]
+    misses = [fault.ended - fault.began for fault, wait in outages if fault.ended and not wait]
     return replace(
         outcome,
         is_overloaded=outcome.is_overloaded or is_overwhelmed(writes, first_fault, case.clients.timeout_seconds),
-        failover_seconds=longest_failover,
-        lacks_failover=bool(failovers) and longest_failover is None,
+        failover_seconds=round(max(failovers) / 1e9, 1) if failovers else None,
+        seconds_without_failover=max(misses, default=0) / 1e9,
+        recovery_seconds=result.seconds.recovery or 0.0,
         cluster_seconds=round(max(0.0, (result.seconds.total or 0.0) - (result.seconds.work or 0.0)), 1),
         setup_seconds=result.seconds.setup or 0.0,
     )

@@ -22,7 +22,6 @@ from rashomon.harness.explore.real.stages import completed_patterns, with_later_
 from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.thin_cells import strengthening_trials
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.explore.real.variants import fits_first_run
 
 _MAX_VALUE_TESTS = 2
 _MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their pattern already has a finding
@@ -81,6 +80,8 @@ class PatternSearch:
                 )
         # A run with many stages can leave as many second tries, which must not keep the other patterns waiting.
         shared = {f"{run.subject} {name}" for run in self._state.runs if run.patterns[1:] for name in run.patterns}
+        earlier = self._state.earlier_runs_by_shape
+        remaining.sort(key=lambda trial: 0 if trial.is_opening else earlier.get(trial.pattern_key, 0))
         remaining.sort(key=lambda trial: trial.pattern_key in shared and not trial.is_opening)
         waiting = {trial.subject for trial in remaining if trial.is_opening and not _is_long_outage(trial)}
         for number, plan in enumerate(self._plans):
@@ -108,6 +109,14 @@ class PatternSearch:
 
     def of_untried_patterns(self) -> list[Trial]:
         return [trial for trial in self.first_pass() if trial.pattern_key not in self._state.runs_by_shape]
+
+    def neglected(self) -> Iterator[Trial]:
+        """Yield the runs that earlier searches have had least often, and the tests before them."""
+        earlier = self._state.earlier_runs_by_shape
+        trials = sorted(self.of_untried_patterns() if earlier else (), key=lambda run: earlier.get(run.pattern_key, 0))
+        if trials and not trials[0].is_opening:
+            yield from chain(self.first_tries(), self.value_tests())
+        yield from trials
 
     def with_ballast(self) -> Iterator[Trial]:
         for number, plan in enumerate(self._plans):
@@ -189,23 +198,12 @@ class PatternSearch:
             for tried in tried_patterns(trial, outcome):
                 self._count_pattern(tried, outcome if tried is trial else replace(outcome, missed_chance=""))
 
-    def learn_times(self, trial: Trial, outcome: RunOutcome) -> None:
-        """Note how long the system needs for a failover, and how much time a cluster costs."""
-        plan = self._plans[trial.subject]
-        learned = plan.learned
-        if trial.purpose != "shape":
-            return
-        if outcome.cluster_seconds is not None:
-            learned.cluster_seconds = min(outcome.cluster_seconds, learned.cluster_seconds or math.inf)
-        is_first_pattern = trial.words == plan.pattern_names[0]
-        if learned.failover_seconds is None:
-            if is_first_pattern or (trial.is_opening and not learned.lacks_failover):
-                learned.failover_seconds = outcome.failover_seconds
-                learned.needs_settling = learned.lacks_failover and fits_first_run(outcome.failover_seconds)
-        elif trial.is_opening and "leader" in plan.missing_roles:  # earlier runs may have spared it
-            learned.failover_seconds = max(learned.failover_seconds, outcome.failover_seconds or 0.0)
-        if is_first_pattern and learned.failover_seconds is None:
-            learned.lacks_failover = outcome.lacks_failover
+    def try_again(self, trial: Trial, outcome: RunOutcome) -> None:
+        """Take back the count of a run's patterns, because its finding may have hidden what they do."""
+        state = self._state
+        keys = [tried.pattern_key for tried in tried_patterns(trial, outcome)]
+        state.runs_by_shape = dict(Counter(state.runs_by_shape) - Counter(keys))
+        state.shapes_with_findings = [key for key in state.shapes_with_findings if key not in keys]
 
     def with_later_patterns(self, trial: Trial, running: Collection[Trial], seconds_left: float) -> Trial:
         """Return the first run of a pattern with other untried patterns as its later stages, if that saves time."""

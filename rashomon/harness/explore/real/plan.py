@@ -16,15 +16,18 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.diagnosis.fault_kinds import USUAL_KINDS, kinds_of_faults
+from rashomon.harness.diagnosis.acceptance.entries import TAKEOVER
+from rashomon.harness.diagnosis.fault_kinds import PROMOTION, USUAL_KINDS, kinds_of_faults
 from rashomon.harness.engine.idle_time import SETTLING_SECONDS
 from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice, split_named
 from rashomon.harness.explore.real.playbook import (
     CLUSTER_PATTERNS,
     FAULTS_BETWEEN_REPLICAS,
     FIRST_OF_THEIR_KIND,
+    LATE_TAKEOVER,
     OPTIONAL_PATTERNS,
     PATTERNS,
+    PROMOTIONS,
     SINGLE_OUTAGES,
     FaultPattern,
     Faults,
@@ -33,7 +36,7 @@ from rashomon.harness.explore.real.playbook import (
     scaled,
     service_patterns,
 )
-from rashomon.harness.explore.real.state import Learned
+from rashomon.harness.explore.real.state import USUAL_RECOVERY_SECONDS, Learned
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING, shares_of
 from rashomon.harness.explore.real.variants import (
@@ -47,6 +50,7 @@ from rashomon.harness.explore.real.variants import (
 )
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.request_steps import Exchange
+from rashomon.harness.systems.measured import stored_times
 from rashomon.harness.workloads import WORKLOADS
 
 _LIMITS_EVERY = 3
@@ -84,8 +88,10 @@ class Plan:
         self, subject: Subject, seed: int, exchanges: Sequence[Exchange] = (), learned: Learned | None = None
     ) -> None:
         """Create the plan. `exchanges` are those of a watched request, which reveal an application's services."""
-        self.subject = subject
         self.learned = learned or Learned()
+        self.subject = subject = subject.allowing(self.learned.allowances)
+        if (measured := stored_times(subject.system)) and not self.learned.measured:
+            self.learned.adopt(measured)
         self.missing_roles = subject.missing_roles(bool(self.learned.has_leader))
         self._seed = seed
         self.pattern_names: list[str] = []
@@ -102,9 +108,23 @@ class Plan:
         """Whether the replicas seem to talk only to other services, so that faults between them would have no effect."""
         self._has_followers = "follower" not in self.missing_roles
         for_any_replica = {*OPTIONAL_PATTERNS, *SINGLE_OUTAGES}
+        promotions = PROMOTIONS if subject.allowed("promote", {}) else {}
+        accepts_takeovers = any(entry.lost_before == TAKEOVER for entry in subject.cases[0].accept)
+        promotions = promotions or (LATE_TAKEOVER if accepts_takeovers else {})
+        self._late_takeovers = (
+            sorted(promotions, key=lambda name: -promotions[name].pause_seconds) if accepts_takeovers else []
+        )
+        self._router_patterns = service_patterns(getattr(subject.system, "routers", ()), "router_patterns")
+        patterns = {
+            **self.default_patterns,
+            **self._router_patterns,
+            **subject.mild_patterns,
+            **promotions,
+            **OPTIONAL_PATTERNS,
+        }
         self._patterns = {
             name: pattern
-            for name, pattern in {**self.default_patterns, **subject.mild_patterns, **OPTIONAL_PATTERNS}.items()
+            for name, pattern in patterns.items()
             if name not in OPTIONAL_PATTERNS or all(map(subject.declared_options, pattern.faults))
             if not self.has_independent_replicas or FAULTS_BETWEEN_REPLICAS.isdisjoint(pattern.faults)
             if self._has_followers or pattern.is_heavy or name in for_any_replica or not pattern.needs_followers
@@ -213,16 +233,17 @@ class Plan:
         long_outage = [name for name in self.pattern_names if name in PATTERNS and PATTERNS[name].is_heavy][:1]
         can_fail_over = self.subject.cases[0].replicas > 1 or bool(self.used_services)
         mild = [name for name in self.pattern_names if name in self.subject.mild_patterns]
-        opening: list[tuple[str, Variant]] = [(name, "short") for name in mild]
+        promotion = [name for name in self.pattern_names[1:] if name in PROMOTIONS][:1]
+        late = [name for name in self._late_takeovers if name in self.pattern_names and name not in promotion]
+        opening: list[tuple[str, Variant]] = [(name, "short") for name in (*promotion, *mild)]
         opening += [(name, "opening" if can_fail_over else "short") for name in first if name not in mild]
-        opening += [(name, "short") for name in (*usual_kinds, *long_outage, *kinds) if name not in first]
-        for name in filter(self._has_time_for_failovers, first):
-            if self.learned.lacks_failover:
-                opening.append((name, "patient"))
-            if self.learned.failover_seconds or not self.learned.lacks_failover:
-                opening.append((name, "repeated"))
+        opening += [(name, "short") for name in (*usual_kinds, *late, *long_outage, *kinds) if name not in first]
+        if self.learned.failover_seconds != 0:
+            opening += [(name, "repeated") for name in first if self._has_time_for_failovers(name)]
         if self.subject.cases[0].replicas > 1:
-            opening += [(name, "short") for name in SINGLE_OUTAGES if name in self.pattern_names[1:]]
+            opening += [
+                (name, "short") for name in (*SINGLE_OUTAGES, *self._router_patterns) if name in self.pattern_names[1:]
+            ]
         return list(dict.fromkeys(opening))
 
     def with_pattern(self, name: str, pattern: FaultPattern) -> RunChoice | None:
@@ -345,6 +366,8 @@ class Plan:
         item = self.subject.allowed(reaction.fault, reaction.options)
         if item is None or (reaction.is_alone and not self.subject.can_be_alone):
             return None
+        if PROMOTION in seen_in.fault_kinds:  # a restarted replica may return in its original role
+            return None
         if self.has_independent_replicas and reaction.fault in FAULTS_BETWEEN_REPLICAS:
             return None
         item[reaction.fault]["trigger"] = {**trigger, "cooldown_seconds": _QUIET_SECONDS}
@@ -357,6 +380,7 @@ class Plan:
             choice,
             replicas=1 if reaction.is_alone else seen_in.replicas,
             load=self._capped(choice.load),
+            allowances=self.subject.allowances,
             has_limits=False,  # the limits describe only the campaign's own faults
         )
         if len(faults) == 1 and choice.skips_idle_time:
@@ -370,7 +394,7 @@ class Plan:
         tried = self._allowed_items(pattern.faults)
         if len(tried) < len(pattern.faults) or not self.subject.can_overlap(list(pattern.faults)):
             return None
-        # A power loss needs strace, which is too slow for heavy load. It is injected only once, because discarding the
+        # Intercepting every write is too slow for heavy load. A power loss is injected only once, because discarding the
         # unsynced writes takes an unpredictable time.
         loses_power = any(options.get("power") for item in tried for options in item.values())
         is_mild = name in self.subject.mild_patterns
@@ -382,7 +406,9 @@ class Plan:
         items, duration = self._schedule(pattern, variant, stages, rng)
         title = self.describe(name) + (", then a restart" if pattern.is_heavy and stages else "")
         choice = self._choice(workload, variant, rng, duration, title, items)
-        if variant != "heavy" and not (is_mild or self.subject.cases[0].cluster_kind.is_simulated):
+        if variant != "heavy" and not (
+            is_mild or pattern.pause_seconds or self.subject.cases[0].cluster_kind.is_simulated
+        ):
             choice = replace(choice, skips_idle_time=self.subject.may_skip_idle_time)
         if pattern.begins_empty:
             choice = self.subject.with_load(choice, after_first_fault=True)
@@ -418,9 +444,9 @@ class Plan:
         stages = [self._lengthened(stage) for stage in stages]
         length = max(seconds, seconds / 2 + longest_seconds(pattern.faults))
         times = INJECTIONS_BY_VARIANT.get(variant, 1)
-        first_start = self._first_start(pattern, variant)
+        first_start = self._first_start(pattern)
         starts = [first_start + number * (length + quiet) for number in range(times)]
-        duration = starts[-1] + length + quiet
+        duration = starts[-1] + length + (pattern.pause_seconds or quiet)
         later_starts = []
         for stage in stages:
             later_starts.append(duration)
@@ -433,12 +459,12 @@ class Plan:
             items += self._items(scaled(stage, scale), [start * scale], 0, rng)
         return items, duration * scale
 
-    def _first_start(self, pattern: FaultPattern, variant: Variant) -> int:
+    def _first_start(self, pattern: FaultPattern) -> int:
         """Return the time of a pattern's first fault."""
         if pattern.begins_empty:
             return 0
         aims_at_leader = any("leader" in options.values() for options in pattern.faults.values())
-        if variant == "patient" or (self.learned.needs_settling and aims_at_leader):
+        if self.learned.needs_settling and aims_at_leader:
             return SETTLING_SECONDS
         return self.quiet_seconds
 
@@ -499,6 +525,8 @@ class Plan:
             load=self._capped(Load(**clients_of(subject, variant))).updated(subject.stated_clients),
             network=rng.choice(subject.networks) if subject.networks else None,
         )
+        if self.learned.recovery_seconds > USUAL_RECOVERY_SECONDS and "recovery_seconds" not in subject.fixed_keys:
+            choice = replace(choice, recovery_seconds=self.learned.recovery_seconds)
         if chooses_keys:
             choice = with_readers(subject, choice, stated)
         return choice.with_faults(name, faults)

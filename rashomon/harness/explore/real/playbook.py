@@ -36,6 +36,8 @@ class FaultPattern(NamedTuple):
     """The fraction of the other faults' duration after which a fault with `for_seconds` is injected."""
     begins_empty: bool = False
     """Whether the first fault precedes the clients. Needs `once_for_seconds`."""
+    pause_seconds: float = 0.0
+    """The time before the stages of `afterwards`, if it must not be shortened."""
 
     @property
     def has_crashes(self) -> bool:
@@ -100,10 +102,10 @@ PATTERNS = {
 }
 OPTIONAL_PATTERNS = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_patterns"].items()}
 MILD_LATENCY = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["mild_latency"].items()}
+LATE_TAKEOVER = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["late_takeover"].items()}
+PROMOTIONS = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["promotions"].items()}
 (BALLAST_RUN,) = _PLAYBOOK["ballast_run"]
 BALLAST_PATTERNS = [FaultPattern(**fields) for fields in _PLAYBOOK["ballast_run"][BALLAST_RUN]]
-(LATER_POWER_LOSS,) = _PLAYBOOK["later_power_loss"]
-LATER_POWER_LOSS_PATTERN = FaultPattern(**_PLAYBOOK["later_power_loss"][LATER_POWER_LOSS])
 FIRST_OF_THEIR_KIND: Sequence[str] = _PLAYBOOK["first_of_their_kind"]
 SINGLE_OUTAGES: Sequence[str] = _PLAYBOOK["single_outages"]
 CLUSTER_PATTERNS = frozenset(_PLAYBOOK["cluster_patterns"])
@@ -118,13 +120,13 @@ REACTIONS = {kind: [Reaction(**fields) for fields in listed] for kind, listed in
 """The faults to try for each kind of trigger event (`file` or `log`), in order."""
 
 
-def service_patterns(services: Sequence[str]) -> dict[str, FaultPattern]:
-    """Return the patterns that hit each of these services."""
+def service_patterns(services: Sequence[str], section: str = "service_patterns") -> dict[str, FaultPattern]:
+    """Return the patterns of a section of the playbook that hit each of these services or routers."""
     return {
         name.format(name_of(service)): FaultPattern(
             {fault: {**options, "target": service} for fault, options in faults.items()}
         )
-        for name, faults in _PLAYBOOK["service_patterns"].items()
+        for name, faults in _PLAYBOOK[section].items()
         for service in services
     }
 

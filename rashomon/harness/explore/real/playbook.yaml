@@ -149,20 +149,45 @@ mild_latency:
       - latency: {latency_ms: 100, jitter_ms: 0, for_seconds: 8}
       - disk-slow: {target: all, slow_ms: 10, for_seconds: 8}
 
+# The patterns of a description with `promote`. The search begins with the first. Each has its own cluster, and nothing follows
+# its promotion, because the old primary may be unable to rejoin.
+promotions:
+  a promotion during a partition:
+    faults: {partition: {shape: isolate, target: leader}, promote: {for_seconds: 8}}
+    once_for_seconds: 10  # comparing several standbys can take seconds, and the partition has to last until the fencing
+    overlap_at: 0.2
+  a promotion after a crash:
+    faults: {promote: {after: crash}}
+    once_for_seconds: 6
+  a promotion long after a follower was isolated:  # the follower has had time to catch up, so no loss is mere lag
+    faults: {partition: {shape: isolate, target: follower}}
+    once_for_seconds: 4
+    pause_seconds: 12
+    afterwards: [{promote: {for_seconds: 2}}]
+  a promotion long after the leader was restarted:  # the follower may have lost its place in the log
+    faults: {kill: {target: leader, power: false}}
+    once_for_seconds: 0.5
+    pause_seconds: 12
+    afterwards: [{promote: {for_seconds: 2}}]
+  a planned switchover:
+    faults: {promote: {after: switchover}}
+    once_for_seconds: 8
+
+# If `accept` lists the losses of a takeover, the opening has all `promotions`, or else this pattern. The follower has
+# had time to catch up, so that the entry cannot cover what it lacks.
+late_takeover:
+  a failover long after a follower was isolated:
+    faults: {partition: {shape: isolate, target: follower}}
+    once_for_seconds: 4
+    pause_seconds: 12
+    afterwards: [*failover, *failover]  # either follower may take over
+
 # The run of `ballast_runs.py`. It has the first pattern that the campaign allows.
 ballast_run:
   restarts with ballast:
     - {faults: {kill: {target: all, power: false}}, once_for_seconds: 0.5, afterwards: [*stop-all]}
     - {faults: {kill: {}}, once_for_seconds: 0.5, afterwards: [*stop-all]}
     - {faults: {restart: {}}, once_for_seconds: 0.5}
-
-# The run of `catch_up.py` for a system that does not return after a power loss. The restart makes the files of the first start
-# count as synced, which Linux would do after about 30 seconds.
-later_power_loss:
-  all are restarted, and then lose power:
-    faults: {kill: {target: all, power: false}}
-    once_for_seconds: 0.5
-    afterwards: [{kill: {target: all, power: true, for_seconds: 0.5}}]
 
 # After the first pattern, a search tries one pattern for each other kind of fault. It prefers these, in this order.
 first_of_their_kind: [all are restarted, all lose power, the leader is paused]
@@ -232,6 +257,11 @@ service_patterns:
     pause: {}
   "{} is killed":
     kill: {}
+
+# These patterns end the opening of a system with `routers`. `{}` and the target are each router, which other faults pass over.
+router_patterns:
+  the router {} is killed:
+    kill: {power: false}
 
 # In `patterns` and `reactions`, these faults affect only the links between replicas, which many applications do not use.
 between_replicas: [partition, packet-loss, latency, lose-response]

@@ -1,7 +1,7 @@
 """Lets the preliminary tests of a search share one cluster, which is replaced after any doubt.
 
-They are the client's check, the first try of each further workload, the tests of values, and the run that `loaded_files.py`
-watches. That run comes last, because it restarts the replicas.
+They are the client's check, the first try of each further workload, the tests of values, `first_measurement.py`, and the run
+that `loaded_files.py` watches. The last two come last, because they have faults.
 """
 
 from __future__ import annotations
@@ -12,8 +12,7 @@ from tempfile import TemporaryDirectory
 
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.hosts.processes import Processes
-from rashomon.harness.clusters.power import why_no_tracing
-from rashomon.harness.clusters.tracing.used_files import FileUseTracer, UsedFiles
+from rashomon.harness.clusters.tracing.used_files import FileUseTracer, UsedFiles, why_no_tracing
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.kept_data import keeps_data
@@ -34,7 +33,7 @@ class PreliminaryCluster:
         self._tracer: FileUseTracer | None = None
         self._traces = ExitStack()
         self._key_prefixes: set[str] = set()
-        self._start_seconds = 0.0
+        self.start_seconds = 0.0
 
     @property
     def is_traced(self) -> bool:
@@ -43,7 +42,7 @@ class PreliminaryCluster:
     @property
     def was_slow_to_start(self) -> bool:
         """Whether it is running, and another start would take longer than a test. Otherwise tests need not delay the faults."""
-        return self._cluster is not None and self._start_seconds >= SLOW_START_SECONDS
+        return self._cluster is not None and self.start_seconds >= SLOW_START_SECONDS
 
     def can_serve(self, case: RunSpec, needs_fresh_keys: bool = False) -> bool:
         first = self._first_case
@@ -75,7 +74,7 @@ class PreliminaryCluster:
         if isinstance(outcome, RashomonError) or outcome.verdict == "violation":
             self.close()
         else:
-            self._start_seconds = outcome.seconds.first_operation or 0.0
+            self.start_seconds = outcome.seconds.first_operation or 0.0
 
     def stop_and_list_files(self) -> UsedFiles | None:
         """Stop the cluster, and return the files that it has used, or None if it was not traced."""
@@ -93,7 +92,7 @@ class PreliminaryCluster:
         self._cluster = None
         self._tracer = None
         self._key_prefixes.clear()
-        self._start_seconds = 0.0
+        self.start_seconds = 0.0
         if cluster is not None:
             cluster.release()
 

@@ -20,7 +20,7 @@ def relative_system(system: str | dict[str, Any], directory: Path) -> Any:
     options: dict[str, Any] = dict(stated or {})
     source = source_of(name)
     if description := source.copied_file:
-        is_builtin = description.parent.resolve() == BUILTIN_SYSTEMS_DIRECTORY.resolve()
+        is_builtin = description.parent.resolve() == BUILTIN_SYSTEMS_DIRECTORY
         name = description.stem if is_builtin else _within_project(description, directory)
     elif name.startswith("sqlite:"):
         url = parse_url(name)

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import json
 import os
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +20,7 @@ import yaml
 
 from rashomon.harness.campaign.load import SEARCH_STATE
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.explore.real.accepted import is_accepted
 from rashomon.harness.explore.real.choice import RunChoice, split_named
 from rashomon.harness.explore.real.earlier_formats import add_missing_damage, has_guessed_program_changed, read_state
 from rashomon.harness.explore.real.loaded_files import changed_files, directory_to_observe
@@ -27,7 +30,7 @@ from rashomon.harness.explore.real.relative_paths import relative_system
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.sightings import DamageSighting
-from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, SearchState, Version
+from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, Run, SearchState, Version
 from rashomon.harness.explore.real.subject import Subject, why_impossible
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import (
@@ -128,7 +131,7 @@ def _digests(subjects: Sequence[Subject]) -> Digests:
             ]
         ):
             name = os.path.relpath(file, description.parent)
-            digest = _BUILT_IN if description.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve() else digest_file(file)
+            digest = _BUILT_IN if description.parent == BUILTIN_SYSTEMS_DIRECTORY else digest_file(file)
             if digests.setdefault(name, digest) != digest:  # two systems have different files with this name
                 digests[name] += digest
     for system in (subject.cases[0].system for subject in subjects):
@@ -177,6 +180,12 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
             same_cases = [search for search in searches if search[1].digests.get(SETTINGS) == fresh.digests[SETTINGS]]
             for place, previous in (same_cases or ([] if is_selection else searches))[:1]:
                 fresh.earlier_findings = _carry_over(previous, fresh, subjects, place)
+                fresh.runs = list(_unsettled_runs(previous, subjects, has_campaign_changed=not same_cases))
+            for _, previous in same_cases[:1]:  # a system that changes every day still gets new runs
+                fresh.seed = previous.seed + 1
+                fresh.earlier_runs_by_shape = dict(
+                    Counter(previous.earlier_runs_by_shape) + Counter(previous.runs_by_shape)
+                )
         elif is_locked(directory):
             reason = "another exploration is using it"
         elif (state := _rebuild_state(saved, subjects, directory)) is None:
@@ -231,24 +240,41 @@ def _carry_over(
         for number in saved.worst_first()
     ]
     counting += [earlier for earlier in saved.earlier_findings if earlier.is_pending]
+    accepted = enumerate(saved.accepted_findings, max((earlier.number + 1 for earlier in counting), default=0))
+    counting += [EarlierFinding(finding=finding, number=number) for number, finding in accepted]
     has_campaign_changed = saved.digests.get(SETTINGS) != current.digests[SETTINGS]
-    carried = []
+    carried: list[EarlierFinding] = []
     for earlier in counting:
         finding = earlier.finding
-        rebuilt = None if finding.is_final else next(_rebuild_finding(finding, subjects, has_campaign_changed), None)
-        if rebuilt is not None:
+        repeats = _rebuild(finding.best.choice, finding.subject, subjects, has_campaign_changed)
+        rebuilt = None if finding.is_final else next(repeats, None)
+        if rebuilt is not None and not is_accepted(finding, subjects[rebuilt[0]]):
             copy = finding.model_copy(deep=True)
             copy.subject, copy.best.choice = rebuilt
             copy.reduction.smaller = None
             copy.folder = str(directory.parent / Path(finding.folder).name)
             add_takeovers(copy, subjects[copy.subject].case(copy.best.choice))
             known_points = earlier.known_points if finding.points else []
-            carried.append(
-                EarlierFinding(
-                    finding=copy, number=earlier.number, known_points=known_points, known_doubts=earlier.known_doubts
-                )
-            )
+            numbers = [other.number for other in carried]  # they may come from several searches
+            number = max(numbers) + 1 if earlier.number in numbers else earlier.number
+            carried.append(earlier.model_copy(update={"finding": copy, "number": number, "known_points": known_points}))
     return carried
+
+
+def _unsettled_runs(saved: SearchState, subjects: Sequence[Subject], has_campaign_changed: bool) -> Iterator[Run]:
+    """Yield the runs whose damage the previous search had no time to confirm. The new search repeats each of them once."""
+    for run in saved.runs:
+        if run.due_repeat and (run.doubted or run.is_unsettled):
+            facts = run.model_dump(include={"case", "reason", "folder"})
+            for subject, repeat in islice(_rebuild(run.due_repeat, run.subject, subjects, has_campaign_changed), 1):
+                yield Run(
+                    subject=subject,
+                    purpose="confirmation",
+                    verdict="unknown",
+                    set_aside="earlier",
+                    due_repeat=repeat,
+                    **facts,
+                )
 
 
 def _describe_mismatch(saved: SearchState, current: SearchState, changed_programs: Sequence[str]) -> str:
@@ -304,10 +330,10 @@ def _add_regressions(resumption: Resumption, searches: Sequence[SearchState], su
         for finding in (finding for finding in reversed(state.distinct_findings().values()) if not finding.is_final):
             if len(seen) == MAX_REGRESSIONS:
                 break
-            number, choice = next(_rebuild_finding(finding, subjects, not is_same), (0, None))
+            number, choice = next(_rebuild(finding.best.choice, finding.subject, subjects, not is_same), (0, None))
             if choice is None:
                 skipped += 1
-            elif choice not in seen and choice not in rechecked:
+            elif choice not in seen and choice not in rechecked and not is_accepted(finding, subjects[number]):
                 seen.append(choice)
                 anomalies = ", ".join(finding.anomalies)
                 resumption.regressions += [
@@ -319,19 +345,19 @@ def _add_regressions(resumption: Resumption, searches: Sequence[SearchState], su
         resumption.notes.append(f"{findings} not tried again, because the selected cases do not allow the same run")
 
 
-def _rebuild_finding(
-    finding: RealFinding, subjects: Sequence[Subject], has_campaign_changed: bool
+def _rebuild(
+    saved: RunChoice, saved_subject: int, subjects: Sequence[Subject], has_campaign_changed: bool
 ) -> Iterator[tuple[int, RunChoice]]:
-    """Yield the index of each subject that can repeat a finding, with the run. Subjects with the same options come first."""
-    options = finding.best.choice.system_options
+    """Yield the index of each subject that can repeat a saved run, with that run. Subjects with the same options come first."""
+    options = saved.system_options
 
     def distance(number: int) -> tuple[bool, bool]:
         stated = subjects[number].system_options
-        return any(options.get(key) != value for key, value in stated.items()), number != finding.subject
+        return any(options.get(key) != value for key, value in stated.items()), number != saved_subject
 
     for number in sorted(range(len(subjects)), key=distance):
-        if subjects[number].short_name == finding.best.choice.system:
-            choice = fit_choice(finding.best.choice, subjects[number], has_campaign_changed)
+        if subjects[number].short_name == saved.system:
+            choice = fit_choice(saved, subjects[number], has_campaign_changed)
             if choice is not None and not subjects[number].why_impossible(choice):
                 yield number, choice
 

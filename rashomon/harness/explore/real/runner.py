@@ -16,6 +16,8 @@ from pathlib import Path
 
 from pebble import ProcessExpired
 
+from rashomon.faults.cluster import ClusterError
+from rashomon.faults.parallel import periodically
 from rashomon.harness.checkers.limits import usable_cores
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.engine.phases import ProgressDisplay
@@ -27,18 +29,23 @@ from rashomon.harness.explore.real.display import SearchDisplay
 from rashomon.harness.explore.real.execution import RunRequest, execute
 from rashomon.harness.explore.real.file_use import SystemFileUse
 from rashomon.harness.explore.real.findings import known_damage
+from rashomon.harness.explore.real.first_measurement import can_be_measured, measure
 from rashomon.harness.explore.real.machines import ClusterMachines, LocalMachine, RemoteMachines
 from rashomon.harness.explore.real.outcomes import after_announcement, crash_in_value_test, discount_own_clients
 from rashomon.harness.explore.real.pattern_search import with_verdict
 from rashomon.harness.explore.real.preliminary import SLOW_START_SECONDS, PreliminaryCluster
 from rashomon.harness.explore.real.resume import save_state
+from rashomon.harness.explore.real.scene_runs import scene_trials
 from rashomon.harness.explore.real.schedule import is_ballast_due, is_ending
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
+from rashomon.harness.explore.real.time_limit import TimeLimit, is_repeat
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.worker_processes import WorkerProcesses
 from rashomon.harness.extensions import FLOWS_EXTENSION, load_part
+from rashomon.harness.history.response_forms import as_flow_yaml
 from rashomon.harness.runs.directories import make_results_directory, make_run_directory
+from rashomon.harness.systems.measured import FAILOVER_LIMIT_SECONDS
 
 _MAX_CONSECUTIVE_FAILURES = 3
 _MAX_CLUSTERS_PER_CORE = 4
@@ -51,6 +58,8 @@ _OVERTIME_SHARE = 0.3
 """The share of the later runs' time that a recording may take. The rest is kept, above all for its faults."""
 _SHARE_FOR_RECORDED_TRIALS = 0.96
 """A recording often needs all the time. The rest is for checking its many trials, so that the verdict is not late."""
+_LAST_READS_SECONDS = 6.0
+"""How long before the end of the time a run stops waiting for missing data."""
 
 
 @dataclass
@@ -70,12 +79,20 @@ class SearchRunner:
     """The machines that execute all runs except those that must be alone."""
     preliminary: PreliminaryCluster = field(default_factory=PreliminaryCluster)
     """The cluster of the client's check, if it is still running."""
+    began: float = field(default_factory=time.monotonic)
+    """The start of the command."""
 
     def __post_init__(self) -> None:
-        self._began = time.monotonic()
+        self._time = TimeLimit(self.budget.minutes, self.began)
+        self._is_time_up = False
+        self._runs_overtime = False
+        """Whether the only run of the invocation does not fit into the time."""
+        self._findings_before = len(self.search.state.findings)
         self._seconds_before = self.search.state.seconds
         self._new_runs = 0
+        self._scene_runs = 0
         self._failures = 0
+        self._has_timed_runs = False
         self._interrupted: list[Trial] = []
         self._files = SystemFileUse(
             self.display,
@@ -99,26 +116,32 @@ class SearchRunner:
         or 0.
 
         However short the time is, one run is executed, so that earlier invocations never decide the verdict alone.
-        A run that is in progress at the time limit is allowed to finish, and one doubt is settled afterwards. The runs of flows
-        share the time, and end with it.
+        The runs of flows share the time, and end with it.
         """
         state = self.search.state
         save_state(self.directory, state, self.search.subjects)
-        with self._capacity.measuring(), closing(self._workers):
-            self._run_preliminary_tests()
+        with (
+            self._capacity.measuring(),
+            closing(self._workers),
+            periodically(self._watch_time, _SIGNAL_SECONDS, "time limit"),
+        ):
+            if not self.search.confirmations.pending:  # a doubt may need all the time
+                self._run_preliminary_tests()
+                self._measure_systems()
+                self._play_scenes()
             while trial := self._next_trial([]):
-                began = time.monotonic()
                 if self.preliminary.was_slow_to_start and self._capacity.limit > 1:
                     self._files.allows_other_clusters(trial)
                 self._files.note_loaded_files(trial)
                 self.preliminary.close()
                 self._machines.prepare(trial, Caller(self.display.notice, self.interrupt, cancel_checks=self.interrupt))
                 is_shared = self._wants_other_clusters(trial) and self._files.allows_other_clusters(trial)
-                self._began += time.monotonic() - began  # a watched run does not count toward the budget
                 if is_shared:
                     self._run_together()
                 else:
                     self._run_alone(trial)
+        if self._is_time_up:
+            self.interrupt.clear()
         self.search.patterns.give_back([*self._interrupted, *self.search.confirmations.pending])
         self.search.confirmations.postpone()
         save_state(self.directory, state, self.search.subjects)
@@ -132,9 +155,32 @@ class SearchRunner:
         patterns = self.search.patterns
         while self.preliminary.was_slow_to_start and self._fits_opening and not self.interrupt.is_set():
             trial = next(filter(self._fits_preliminary, chain(patterns.first_tries(), patterns.value_tests())), None)
-            if trial is None:
+            if trial is None or self.search.needed_seconds(trial) > self._seconds_left:
                 return
             self._run_alone(trial)
+
+    def _measure_systems(self) -> None:
+        state = self.search.state
+        for plan in self.search.plans:
+            has_time = self._seconds_left >= FAILOVER_LIMIT_SECONDS and not self.interrupt.is_set()
+            if has_time and not plan.learned.measured and can_be_measured(plan):
+                self.display.remark(f"Measuring {plan.subject.name}, because its description has no `measured` ...")
+                try:
+                    measured = measure(plan, self.preliminary, self.interrupt)
+                except ClusterError as error:
+                    self.display.remark(f"Nothing was measured, so faults have their usual lengths: {error}")
+                    continue
+                plan.learned.adopt(measured)
+                save_state(self.directory, state, self.search.subjects)
+                self.display.remark(f"To save that time, add `measured: {as_flow_yaml(measured.as_keys)}`")
+
+    def _play_scenes(self) -> None:
+        for trial in scene_trials(self.search, self.budget):
+            if not self.interrupt.is_set() and self.search.needed_seconds(trial) <= self._seconds_left:
+                self._files.note_loaded_files(trial)
+                self.preliminary.close()
+                self._run_alone(trial)
+                self._scene_runs += 1
 
     def _fits_preliminary(self, trial: Trial) -> bool:
         if trial.purpose not in ("first try", "values"):
@@ -143,31 +189,62 @@ class SearchRunner:
 
     @property
     def _seconds_left(self) -> float:
-        if self.budget.minutes is None:
-            return math.inf
-        subjects = (plan.subject for plan in self.search.plans)
-        has_recording = any(subject.is_recording(options) for subject in subjects for options in subject.flow_options)
-        share = _SHARE_FOR_RECORDED_TRIALS if has_recording else 1.0
-        return self._began + share * self.budget.minutes * 60 - time.monotonic()
+        state = self.search.state
+        subjects = self.search.subjects
+        may_check_client = any(
+            subjects[finding.subject].system.needs_client_check
+            for finding in state.findings[self._findings_before :]
+            if not finding.is_final
+        )
+        seconds = self._time.seconds_for_runs(state, may_check_client)
+        if self.budget.minutes and any(
+            subject.is_recording(options) for subject in subjects for options in subject.flow_options
+        ):
+            seconds -= (1 - _SHARE_FOR_RECORDED_TRIALS) * self._time.seconds
+        return seconds
+
+    def _watch_time(self) -> None:
+        """Interrupt the runs at the time limit, unless the invocation would then have none. A flow has its own deadline."""
+        if self._new_runs and self._has_timed_runs and self._seconds_left <= 0 and not self.interrupt.is_set():
+            self._is_time_up = True
+            self.interrupt.set()
 
     def _next_trial(self, running: Sequence[Trial]) -> Trial | None:
-        if self._failures >= _MAX_CONSECUTIVE_FAILURES or self.interrupt.is_set() or self._worker_error:
+        has_ended = self.interrupt.is_set() or self._worker_error or (self._runs_overtime and self._new_runs)
+        if self._failures >= _MAX_CONSECUTIVE_FAILURES or has_ended:
             return None
         started = self._new_runs + len(running)
-        is_used_up = (started and self._seconds_left <= 0) or started >= (self.budget.runs or math.inf)
-        if is_used_up:
-            return self.search.confirmations.after_budget()
-        return self.search.next_trial(
+        if started >= (self.budget.runs or math.inf):
+            repeat = self.search.confirmations.after_budget()
+            return repeat if repeat and self.search.needed_seconds(repeat) <= self._seconds_left else None
+        choose = partial(
+            self.search.next_trial,
             running,
             is_budget_ending=self._is_budget_ending(started),
             fits_opening=self._fits_opening,
-            seconds_left=self._seconds_left,
             needs_ballast=self._fits_opening and is_ballast_due(self._used_minutes, self.budget.minutes),
         )
+        trial = choose(seconds_left=self._seconds_left, seconds_for_repeats=self._time.seconds_for_repeats(running))
+        if started or not self.budget.minutes:
+            return trial
+        # A doubt that never fits would keep all later invocations from passing.
+        doubts = [*self.search.confirmations.pending, *self.search.rechecks.trials()]
+        is_run = trial and trial.purpose != "values"
+        return self._only_run(doubts[0] if doubts else trial if is_run else choose())
+
+    def _only_run(self, trial: Trial | None) -> Trial | None:
+        """Return the first run of the invocation, and say so if it cannot end in time."""
+        if trial and (seconds := self.search.needed_seconds(trial)) > self._seconds_left and not self._runs_overtime:
+            self._runs_overtime = True
+            self.display.remark(
+                f"The first run may take {seconds:.0f} s and does not fit into {self.budget.minutes:g} min, so it is the only "
+                "one. Raise --minutes for more."
+            )
+        return trial
 
     @property
     def _used_minutes(self) -> float:
-        return (self.budget.minutes or 0) - self._seconds_left / 60
+        return self._time.used_seconds / 60
 
     @property
     def _fits_opening(self) -> bool:
@@ -180,7 +257,8 @@ class SearchRunner:
     def _wants_other_clusters(self, trial: Trial) -> bool:
         """Return whether further runs could overlap with a run. The first run measures the undisturbed system."""
         has_more_runs = self._new_runs + 1 < (self.budget.runs or math.inf)
-        return trial.may_share_machine and self._capacity.limit > 1 and self._new_runs > 0 and has_more_runs
+        is_first = self._new_runs == self._scene_runs
+        return trial.may_share_machine and self._capacity.limit > 1 and not is_first and has_more_runs
 
     def _run_alone(self, trial: Trial) -> None:
         self.display.title(trial)
@@ -259,8 +337,10 @@ class SearchRunner:
                 self._record(with_verdict(trial), crash)
 
     def _execute(self, trial: Trial, is_alone: bool) -> RunOutcome:
+        began = self._time.used_seconds
         with self._lock:
             request = self._request(trial)
+            self._has_timed_runs = trial.purpose != "flow"
         seconds = request.case.duration_seconds
         if trial.purpose == "flow":
             request, seconds = self._with_deadline(request)
@@ -278,6 +358,10 @@ class SearchRunner:
                 )
             else:
                 outcome = self._execute_in_worker(request, progress, announced)
+        with self._lock:
+            self._time.used_by_repeats += self._time.used_seconds - began if is_repeat(trial) else 0.0
+        if announced.is_set() and self._is_time_up and outcome.verdict == "unknown":  # its check was cancelled
+            outcome = replace(outcome, failed_after_violation=True)
         return replace(after_announcement(outcome), was_announced=is_alone) if announced.is_set() else outcome
 
     def _execute_in_worker(
@@ -302,7 +386,10 @@ class SearchRunner:
         else:
             directory = make_run_directory(self.results, case)
         client_bug = self.client_bugs.get(case.system.name)
-        request = RunRequest(trial, case, directory, known_damage(self.search.state, trial), client_bug)
+        known = known_damage(self.search.state, trial)
+        if not self._runs_overtime:
+            known = known._replace(waits_until=time.time() + self._seconds_left - _LAST_READS_SECONDS)
+        request = RunRequest(trial, case, directory, known, client_bug)
         return replace(request, create=self.preliminary.creator_for(case)) if self._fits_preliminary(trial) else request
 
     def _with_deadline(self, request: RunRequest) -> tuple[RunRequest, float]:
@@ -325,8 +412,10 @@ class SearchRunner:
 
     def _record(self, trial: Trial, outcome: RunOutcome) -> None:
         has_evidence = outcome.verdict == "violation" or outcome.doubted or outcome.failed_after_violation
-        if self.interrupt.is_set() and not has_evidence:
-            self.display.interruption()
+        has_missing_data = self._is_time_up and outcome.set_aside == "missing"
+        is_complete = self._is_time_up and outcome.verdict == "valid" and not outcome.was_interrupted
+        if self.interrupt.is_set() and not (has_evidence or has_missing_data or is_complete):
+            self.display.interruption(self._is_time_up)
             self._interrupted.append(trial)
             return
         search = self.search
@@ -335,7 +424,7 @@ class SearchRunner:
         plan = search.plans[trial.subject]
         max_clients = plan.learned.max_clients
         search.record(trial, outcome)
-        search.state.seconds = round(self._seconds_before + time.monotonic() - self._began, 3)
+        search.state.seconds = round(self._seconds_before + self._time.used_seconds, 3)
         save_state(self.directory, search.state, self.search.subjects)
         self.display.outcome(trial, outcome, plan, max_clients)
         if self._new_runs == _RUNS_BEFORE_ESTIMATE and not any(search.races.trials()):  # a flow has no fixed length

@@ -13,13 +13,14 @@ from typing import Any
 from rashomon.harness.explore.real.choice import (
     BALLAST_MIB,
     PARTIAL_WRITES,
+    Allowances,
     FaultItem,
     RunChoice,
     schedule_of,
     split_named,
 )
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
-from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_PATTERNS
+from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, MILD_LATENCY, OPTIONAL_PATTERNS, PROMOTIONS
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
 from rashomon.harness.explore.real.subject import SINGLE_WRITE, Subject
 from rashomon.harness.history.flow_trials import FLOWS
@@ -49,6 +50,8 @@ def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunC
         if saved.faults and not faults:
             raise ValueError("the campaign does not allow faults at the steps of a flow")
         return subject.with_flow(saved.workload_options, saved.seed, faults)
+    allowances = Allowances(synced_setup=saved.allowances.synced_setup) if has_campaign_changed else saved.allowances
+    subject = subject.allowing(allowances)
     faults = [_fault(item, subject, has_campaign_changed) for item in saved.faults]
     if has_campaign_changed and not saved.has_steps and not subject.can_overlap(_kinds_that_may_overlap(faults)):
         raise ValueError("the campaign does not combine these faults")
@@ -69,6 +72,7 @@ def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunC
         load=replace(load, concurrency=min(load.concurrency, saved.load.concurrency)),
         seconds=min(saved.seconds, subject.max_seconds),
         seed=saved.seed,
+        recovery_seconds=None if "recovery_seconds" in subject.fixed_keys else saved.recovery_seconds,
         faults=faults,
         faults_name=saved.faults_name,
         stages=saved.stages if all("at_seconds" in schedule_of(item) for item in faults) else [],
@@ -76,6 +80,7 @@ def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunC
         skips_idle_time=subject.entry.get("skip_idle_time", saved.skips_idle_time),
         has_maintenance=saved.has_maintenance and subject.allows_maintenance,
         has_limits=saved.has_limits and bool(subject.require) and are_own_faults,
+        allowances=allowances,
         is_value_test=saved.is_value_test and not faults,
     )
 
@@ -124,15 +129,20 @@ def _fault(item: FaultItem, subject: Subject, must_be_allowed: bool) -> FaultIte
 
 
 def _has_own_options(fault: str, options: dict[str, Any], subject: Subject) -> bool:
-    """Return whether the user lists a fault, and all its options come from the user or from the playbook.
+    """Return whether the campaign allows a fault, and all its options come from the user or from the playbook.
 
     Other options cannot be trusted, because an option may be a script, or the version of a program to start.
     """
-    chosen = [pattern.faults.get(fault, {}) for pattern in OPTIONAL_PATTERNS.values()]
+    patterns = (OPTIONAL_PATTERNS | PROMOTIONS | MILD_LATENCY).values()
+    stages = [stage for pattern in patterns for stage in (pattern.faults, *pattern.afterwards)]
+    chosen = [stage.get(fault, {}) for stage in stages]
+    declared = subject.declared_options(fault)
+    if not declared and any(fault in stage for stage in stages) and subject.allowed(fault, {}):
+        declared = [{}]
     saved = {key: value for key, value in options.items() if key not in _CHOSEN_KEYS}
     return any(
         _plain(saved).items() <= _plain({**from_playbook, **stated}).items()
-        for stated in subject.declared_options(fault)
+        for stated in declared
         for from_playbook in chosen
     )
 

@@ -25,6 +25,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import chain
 from typing import NamedTuple
 
@@ -40,20 +41,20 @@ from rashomon.harness.explore.real.repeats import Repeats
 from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.steps import StepSearch
+from rashomon.harness.explore.real.subject import Subject
+from rashomon.harness.explore.real.time_limit import SHARE_FOR_REPEATS, is_repeat, overhead_seconds
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.real.trigger_search import TriggerSearch
 
-_SHARE_FOR_REPETITIONS = 0.2
-"""The last part of the budget, in which the repetitions of findings precede the remaining fault patterns."""
 _SHARE_BEFORE_BALLAST = 1 / 3
 _LONG_RUN_SECONDS = 90.0
-_EARLIER_RESULTS = "earlier results"
+EARLIER_RESULTS = "earlier results"
 """The phase whose runs do not wait for their system's turn."""
 
 
 def is_ending(used: float, limit: float | None) -> bool:
-    """Return whether only the last part of a limit on the runs or the time is left."""
-    return limit is not None and limit - used <= _SHARE_FOR_REPETITIONS * limit
+    """Return whether only the last part of a limit on the runs or the time is left. Repetitions then precede the patterns."""
+    return limit is not None and limit - used <= SHARE_FOR_REPEATS * limit
 
 
 def is_ballast_due(used_minutes: float, minutes: float | None) -> bool:
@@ -73,7 +74,11 @@ class ScheduleRow(NamedTuple):
     """
 
     def next_trial(
-        self, started: Sequence[Purpose], running: Collection[Trial], subject: int | None = None
+        self,
+        started: Sequence[Purpose],
+        running: Collection[Trial],
+        subject: int | None = None,
+        fits: Callable[[Trial], bool] = lambda trial: True,
     ) -> Trial | None:
         """Return the row's next run, of the system with the index `subject` if that is given."""
         latest = started[::-1][: self.every - 1]
@@ -84,7 +89,7 @@ class ScheduleRow(NamedTuple):
             if trial.purpose in latest:
                 break
             would_stop_others = running and self.every > 1 and not trial.may_share_machine
-            if trial.series not in busy and not would_stop_others:
+            if trial.series not in busy and not would_stop_others and fits(trial):
                 return trial
         return None
 
@@ -92,9 +97,11 @@ class ScheduleRow(NamedTuple):
 class Scheduler:
     """The sources of runs, and the choice among them."""
 
-    def __init__(self, plans: list[Plan], state: SearchState, regressions: Sequence[Trial]) -> None:
+    def __init__(
+        self, subjects: Sequence[Subject], plans: list[Plan], state: SearchState, regressions: Sequence[Trial]
+    ) -> None:
         self.plans = plans
-        self.subjects = [plan.subject for plan in plans]
+        self.subjects = list(subjects)
         self.state = state
         self.confirmations = Confirmations(state)
         self.rechecks = Rechecks(state)
@@ -108,7 +115,7 @@ class Scheduler:
 
     def _table(
         self,
-        started: Collection[Purpose],
+        started: Sequence[Purpose],
         running: Collection[Trial],
         is_budget_ending: bool,
         fits_opening: bool,
@@ -119,8 +126,9 @@ class Scheduler:
         knows_workloads = all(trial.purpose != "first try" for trial in running)
         is_further_cluster = bool(running) and fits_opening and bool(patterns.openings())
         is_single_replica = all(subject.replicas == [1] for subject in self.subjects)
+        is_turn_of_neglected = "shape" in started and len(started) % 2 == 1
         return {
-            _EARLIER_RESULTS: [
+            EARLIER_RESULTS: [
                 ScheduleRow(lambda: self.confirmations.pending),
                 ScheduleRow(self.rechecks.trials),
                 ScheduleRow(lambda: repeats.regressions),
@@ -131,6 +139,8 @@ class Scheduler:
                 # These two find many bugs, but would keep a single cluster from the other kinds of fault for too long.
                 ScheduleRow(patterns.repeated_failovers, when=is_further_cluster),
                 ScheduleRow(self._promising_points, when=is_further_cluster, every=5),
+                # A short search in a system that changes every day would otherwise never get beyond the opening.
+                ScheduleRow(patterns.neglected, when=knows_workloads and is_turn_of_neglected),
                 ScheduleRow(patterns.openings_unless_long_outage_is_next),
                 ScheduleRow(self._promising_points, when="points" not in started),
                 ScheduleRow(patterns.openings),
@@ -172,35 +182,47 @@ class Scheduler:
         is_budget_ending: bool = False,
         fits_opening: bool = False,
         seconds_left: float = math.inf,
+        seconds_for_repeats: float = math.inf,
         needs_ballast: bool = False,
     ) -> Trial | None:
-        """Return the next run, or None if no source has one.
+        """Return the next run, or None if no source has one that fits into the time.
 
         `running` are the runs that are not recorded yet. `fits_opening` says whether the budget has room for the opening.
         """
+        fits = partial(self._fits, seconds_left=seconds_left, seconds_for_repeats=seconds_for_repeats)
         for subject in self._by_used_time(running):
             started = [run.purpose for run in self.state.runs if run.subject == subject]
             started += [trial.purpose for trial in running if trial.subject == subject]
             for phase, rows in self._table(started, running, is_budget_ending, fits_opening, needs_ballast).items():
                 for row in rows:
-                    trial = row.next_trial(started, running, None if phase == _EARLIER_RESULTS else subject)
-                    if trial and (
-                        phase == _EARLIER_RESULTS or not self._takes_too_long(trial, seconds_left, is_budget_ending)
-                    ):
-                        trial = self.patterns.with_later_patterns(trial, running, seconds_left / len(self.plans))
+                    if trial := row.next_trial(started, running, None if phase == EARLIER_RESULTS else subject, fits):
+                        share = seconds_left / len(self.plans) - overhead_seconds(self.state, trial.subject)
+                        trial = self.patterns.with_later_patterns(trial, running, share)
                         return replace(self._with_known_causes(trial), phase=phase)
         return None
 
-    def _takes_too_long(self, trial: Trial, seconds_left: float, is_budget_ending: bool) -> bool:
-        """Return whether a long run would overrun the budget, or a run of a finding would take the time of untried patterns."""
-        failover_seconds = self.plans[trial.subject].learned.failover_seconds or 0.0
-        seconds = expected_seconds(trial.choice, failover_seconds)
-        waits_for_failovers = trial.purpose == "shape" and trial.choice.skips_idle_time and failover_seconds > 0
-        if waits_for_failovers and is_budget_ending and seconds > seconds_left + _LONG_RUN_SECONDS:
-            return True
-        if not trial.examines_finding or seconds <= max(_LONG_RUN_SECONDS, trial.choice.seconds):
+    def needed_seconds(self, trial: Trial) -> float:
+        """Return the time that a run takes if the system never lets its schedule jump ahead. A flow ends with its time."""
+        if trial.purpose == "flow":
+            return 0.0
+        seconds = max(trial.choice.seconds, self._expected_seconds(trial)) + overhead_seconds(self.state, trial.subject)
+        if trial.purpose == "confirmation" and trial.confirms is None:  # it waits in full for missing data
+            seconds += self.subjects[trial.subject].case(trial.choice).recovery_seconds
+        return seconds
+
+    def _expected_seconds(self, trial: Trial) -> float:
+        return expected_seconds(trial.choice, self.plans[trial.subject].learned.failover_seconds or 0.0)
+
+    def _fits(self, trial: Trial, seconds_left: float, seconds_for_repeats: float) -> bool:
+        """Return whether a run can end in time, and does not take the time of untried patterns."""
+        if seconds_left < math.inf and self.needed_seconds(trial) > seconds_left:
             return False
-        return seconds > seconds_left or bool(self.patterns.of_untried_patterns())
+        if not is_repeat(trial):
+            return True
+        seconds = self._expected_seconds(trial)
+        is_long = trial.examines_finding and seconds > max(_LONG_RUN_SECONDS, trial.choice.seconds)
+        exceeds_share = self.needed_seconds(trial) > seconds_for_repeats
+        return not ((is_long or exceeds_share) and self.patterns.of_untried_patterns())
 
     def _by_used_time(self, running: Collection[Trial]) -> list[int]:
         """Return the indexes of the systems, beginning with the one whose runs have taken the least time."""
@@ -219,9 +241,13 @@ class Scheduler:
         yield from self.patterns.with_ballast()
 
     def _promising_points(self) -> Iterator[Trial]:
-        """Yield the runs at crash points. Those with ballast are slow, so they leave the first pass to the others."""
+        """Yield the runs at crash points. They leave the first pass to the others if they are slow because of their ballast,
+        or have begun to show a known finding again.
+        """
+        with_findings = {finding.subject for finding in self.state.findings if finding.points and finding.runs > 1}
         for trial in self.points.promising_trials():
-            if not (trial.choice.ballast_mib and POINT_RUNS[trial.words].has_ballast and self.patterns.first_pass()):
+            is_slow = trial.choice.ballast_mib and POINT_RUNS[trial.words].has_ballast
+            if not ((is_slow or trial.subject in with_findings) and self.patterns.first_pass()):
                 yield trial
 
     def _of_worst_finding(self) -> Iterator[Trial]:

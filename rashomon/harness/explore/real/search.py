@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 
 from rashomon.faults.targets import LEADER
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.diagnosis.fault_kinds import PROMOTION
+from rashomon.harness.explore.real.accepted import note_accepted
+from rashomon.harness.explore.real.allowances import combine_allowances
 from rashomon.harness.explore.real.candidates import with_fewer_clients
-from rashomon.harness.explore.real.choice import RunChoice
+from rashomon.harness.explore.real.choice import Allowances, RunChoice
 from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds, failing_kinds
 from rashomon.harness.explore.real.findings import add_findings
-from rashomon.harness.explore.real.pattern_search import tried_patterns
+from rashomon.harness.explore.real.pattern_search import has_only_stale_reads, tried_patterns
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.schedule import Scheduler
 from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.state import Learned, Run, SearchState
 from rashomon.harness.explore.real.subject import Entry, Subject
 from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Trial
+from rashomon.harness.explore.real.waits import correct_waits
 from rashomon.harness.outcome import CommandOutcome, conclude, settings_of
 from rashomon.harness.spec.run import RunSpec
 
@@ -33,7 +38,7 @@ class Search(Scheduler):
         state.fault_kinds = {number: columns_of(plan) for number, plan in enumerate(plans)}
         state.unknown_kinds = {number: list(failing_kinds(plan.subject)) for number, plan in enumerate(plans)}
         state.excluded_kinds = {number: excluded_kinds(plan) for number, plan in enumerate(plans)}
-        super().__init__(plans, state, regressions)
+        super().__init__(subjects, plans, state, regressions)
 
     @classmethod
     def is_finished(cls, subjects: Sequence[Subject], state: SearchState) -> bool:
@@ -57,11 +62,11 @@ class Search(Scheduler):
         if trial.purpose == "values":
             self.patterns.record(trial, outcome)
             return
-        self.patterns.learn_times(trial, outcome)
+        if trial.purpose == "shape" and outcome.cluster_seconds is not None:
+            learned.cluster_seconds = min(outcome.cluster_seconds, learned.cluster_seconds or math.inf)
         if learned.has_leader is None and outcome.guarantees and outcome.guarantees.leaders:
             learned.has_leader = outcome.guarantees.leaders == [LEADER]
-            exchanges = state.exchanges.get(trial.subject, ())
-            self.plans[trial.subject] = Plan(self.subjects[trial.subject], state.seed, exchanges, learned)
+            self._plan_again(trial.subject)
         state.reached_points = sorted({*state.reached_points, *outcome.points.reached})
         names = ("verdict", "reason", "folder", "overhead_seconds", "coverage", "guarantees", "doubted")
         outcome_fields = {name: getattr(outcome, name) for name in names}
@@ -69,6 +74,9 @@ class Search(Scheduler):
         outcome_fields["patterns"] = [tried.words for tried in tried_patterns(trial, outcome)]
         outcome_fields["set_aside"] = "failed" if outcome.verdict == "failed" else outcome.set_aside
         case = self.case_of(trial)
+        is_slowed = outcome.is_overloaded or case.needs_sync_tracing
+        if trial.purpose == "shape" and not is_slowed and PROMOTION not in trial.choice.fault_kinds:
+            outcome_fields["contradiction"] = correct_waits(learned, trial, outcome)
         settings = [*settings_of(case, self.subjects[trial.subject].explore.options)]
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=case.case, settings=settings, **outcome_fields)
@@ -86,8 +94,22 @@ class Search(Scheduler):
             self._count(trial, outcome)
         if trial.purpose != "flow" and add_findings(state, trial, outcome):
             self.confirmations.add(Trial("confirmation", trial.subject, trial.choice, number=len(state.runs) - 1))
+        note_accepted(state, trial, outcome)
+        if (outcome.verdict == "violation" or outcome.has_accepted) and outcome.allowances != Allowances():
+            learned.allowances = combine_allowances(
+                self.subjects[trial.subject], learned.allowances, outcome.allowances
+            )
+            self._plan_again(trial.subject)
+            may_hide_others = not (is_repeated or has_only_stale_reads(trial, outcome))
+            if learned.allowances != trial.choice.allowances and may_hide_others:
+                self.patterns.try_again(trial, outcome)
         self.repeats.note_suspects(trial, outcome)
         self.confirmations.drop_known()
+
+    def _plan_again(self, subject: int) -> None:
+        state = self.state
+        exchanges = state.exchanges.get(subject, ())
+        self.plans[subject] = Plan(self.subjects[subject], state.seed, exchanges, state.learned[subject])
 
     def _count(self, trial: Trial, outcome: RunOutcome) -> None:
         """Count a run toward its purpose."""

@@ -17,6 +17,7 @@ from rashomon.harness.explore.real.choice import FaultItem, RunChoice, Stage, sc
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import FIRST_OF_THEIR_KIND, PATTERNS
 from rashomon.harness.explore.real.trials import Trial
+from rashomon.harness.history.scenes import SCENE_SECONDS
 
 _MIN_CLUSTER_SECONDS = 8.0
 """A cheaper cluster is not shared, because a later stage can repair what an earlier one has damaged."""
@@ -28,7 +29,7 @@ _SECONDS_PER_INJECTION = 6.0
 def expected_seconds(choice: RunChoice, failover_seconds: float = 0.0) -> float:
     """Return how long the clients of a run work, if the system needs `failover_seconds` to react to a fault."""
     if not choice.skips_idle_time or choice.points:
-        return float(choice.seconds)
+        return float(choice.seconds + choice.workload_options.get(SCENE_SECONDS, 0))
     periods = [schedule_of(item).get("every_seconds") for item in choice.faults]
     if failover_seconds and any(periods):  # the schedule pauses after each fault
         return choice.seconds * (1 + failover_seconds / float(min(filter(None, periods))))
@@ -36,11 +37,11 @@ def expected_seconds(choice: RunChoice, failover_seconds: float = 0.0) -> float:
 
 
 def with_later_patterns(plan: Plan, first: Trial, untried: Iterable[Trial], seconds_left: float) -> Trial:
-    """Return the run of a pattern, extended by the `untried` patterns that can begin within the budget."""
+    """Return the run of a pattern, extended by the `untried` patterns with which its schedule ends within `seconds_left`."""
     cluster_seconds = plan.learned.cluster_seconds or 0.0
     if cluster_seconds < _MIN_CLUSTER_SECONDS or not has_plain_schedule(first):
         return first
-    seconds = min(_WORK_PER_CLUSTER_SECOND * cluster_seconds, _MAX_WORK_SECONDS, seconds_left - cluster_seconds)
+    seconds = min(_WORK_PER_CLUSTER_SECOND * cluster_seconds, _MAX_WORK_SECONDS)
     trial = first
     for later in untried:
         if expected_seconds(trial.choice, plan.learned.failover_seconds or 0.0) >= seconds:
@@ -49,7 +50,7 @@ def with_later_patterns(plan: Plan, first: Trial, untried: Iterable[Trial], seco
             continue
         choice = _joined(trial.choice, later.choice)
         faults = list(dict.fromkeys(fault for fault, _ in choice.named_faults))
-        is_allowed = choice.seconds <= plan.subject.max_seconds and plan.subject.can_overlap(faults)
+        is_allowed = choice.seconds <= min(plan.subject.max_seconds, seconds_left) and plan.subject.can_overlap(faults)
         if is_allowed and not plan.subject.why_impossible(choice):
             trial = replace(trial, choice=choice, later=(*trial.later, later))
     return trial

@@ -9,13 +9,14 @@ from typing import Literal
 from pydantic import BaseModel, Field
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.diagnosis import Behavior
 from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_rank
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
 from rashomon.harness.diagnosis.held_rules import DECIDED, TRACKED_FILES
-from rashomon.harness.explore.real.choice import RunChoice
+from rashomon.harness.explore.real.choice import Allowances, RunChoice
 from rashomon.harness.explore.real.sightings import DamageSighting
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.ballast import BallastRecord
@@ -23,12 +24,17 @@ from rashomon.harness.history.counts import Counts
 from rashomon.harness.history.flow_trials import PairProgress
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import Exchange
+from rashomon.harness.history.scenes import SCENE_CAUSE
 from rashomon.harness.outcome import ExecutedRun, SetAside, Tally
 from rashomon.harness.run_result import Damage, RunGuarantees
+from rashomon.harness.systems.measured import Measured
 from rashomon.harness.text import counted
 from rashomon.harness.workloads.value_kinds import ValueKind
 
 REPETITIONS = 4
+USUAL_RECOVERY_SECONDS = 60
+_MAX_RECOVERY_SECONDS = 3600
+_RECOVERY_FACTOR = 3
 _MAX_CHANCE_OF_LUCK = 0.05
 _HIGHEST_ASSUMED_RATE = 0.4
 """A few repetitions cannot prove a higher rate of a finding, and a change that does not fix the bug may lower the rate."""
@@ -57,6 +63,7 @@ Purpose = Literal[
     "recheck",
     "confirmation",
     "values",
+    "scenes",
 ]
 
 
@@ -68,15 +75,17 @@ class RunCoverage(BaseModel):
 
 
 class Learned(BaseModel):
-    """What the runs so far have shown about a system, and later runs adapt to."""
+    """What the measurement and the runs so far have shown about a system, and later runs adapt to."""
 
     max_clients: int | None = Field(default=None, ge=1)
     """None unless more clients have overwhelmed the healthy cluster."""
+    measured: Measured | None = None
+    """From the description, or from the start of the search. Earlier versions did not store it."""
     failover_seconds: float | None = Field(default=None, ge=0, le=1e9)
-    lacks_failover: bool = False
-    """Whether the first run has ended without a failover."""
+    """The failover that faults wait for: the measured one, unless `waits.py` has corrected it. 0 if none comes."""
+    restart_seconds: float = Field(default=0.0, ge=0, le=1e9)
     needs_settling: bool = False
-    """Whether a new cluster does not fail over although an older one does, as if new members had no vote at first."""
+    """Whether a new cluster has not failed over although the measured one did, as if new members had no vote at first."""
     cluster_seconds: float | None = Field(default=None, ge=0, le=1e9)
     """The shortest time that a run of a pattern took outside its working phase: mostly for the start and the final reads."""
     has_leader: bool | None = None
@@ -85,8 +94,23 @@ class Learned(BaseModel):
     """For each workload, how the healthy cluster treats each kind of value."""
     value_tests: dict[str, int] = {}
     """For each workload, the number of runs that have tested its values."""
+    allowances: Allowances = Allowances()
     ballast: BallastRecord | None = None
     """The result of the latest run that wrote ballast before its faults."""
+
+    def adopt(self, measured: Measured) -> None:
+        self.measured = measured
+        self.restart_seconds = measured.restart_seconds or measured.start_seconds
+        if measured.failover_seconds is not None:
+            self.failover_seconds = max(measured.failover_seconds, 0.1)
+        elif measured.no_failover_within_seconds is not None:
+            self.failover_seconds = 0.0
+
+    @property
+    def recovery_seconds(self) -> int:
+        """How long a run waits for the cluster to recover. That may take a restart and a failover."""
+        seconds = math.ceil(_RECOVERY_FACTOR * (self.restart_seconds + (self.failover_seconds or 0.0)))
+        return min(max(seconds, USUAL_RECOVERY_SECONDS), _MAX_RECOVERY_SECONDS)
 
 
 class Run(BaseModel):
@@ -114,14 +138,22 @@ class Run(BaseModel):
     """The indexes of the findings that the run showed, except those of flows. Earlier versions did not store them."""
     doubted: list[Damage] = []
     """The damage that the run showed next to other clusters, and that has not recurred alone. The worst comes first."""
+    contradiction: str = ""
+    """How the run has differed from the measured times, and what follows from that."""
     due_repeat: RunChoice | None = None
     """The run with which the next invocation settles the doubts about this run."""
+    due_attempt: int = Field(default=1, ge=1)
+
+    @property
+    def is_unsettled(self) -> bool:
+        """Whether the run keeps the verdict `unknown` until it has been repeated."""
+        return self.set_aside in ("missing", "earlier") and self.due_repeat is not None
 
     def dismiss_stall(self) -> None:
         self.doubted = [damage for damage in self.doubted if damage.anomaly != NO_PROGRESS]
 
     def as_executed(self, number: int) -> ExecutedRun:
-        set_aside = self.set_aside if self.verdict in ("unknown", "failed") else None
+        set_aside = self.set_aside if self.verdict in ("unknown", "failed") and not self.is_unsettled else None
         return ExecutedRun(f"run {number}", self.verdict, self.reason, self.anomalies, self.settings, set_aside)
 
 
@@ -259,6 +291,10 @@ class RealFinding(BaseModel):
     """For a flow, the value of the finding's `Harm`."""
     damage: list[str] = []
     """For a flow, the names of the fields with the worst damage."""
+    behaviors: list[Behavior] = []
+    """What `accept` would have to cover for all runs of the finding. Empty if no entry can accept it."""
+    headline: str = ""
+    """The anomalies and their cause, for an invocation that lacks the directory of the run."""
 
     @property
     def guarantee(self) -> str:
@@ -297,12 +333,19 @@ class RealFinding(BaseModel):
         return self.anomalies if self.isolation and self.reduction.stage in ("isolation", "finished") else []
 
     @property
+    def is_scene(self) -> bool:
+        """Whether a generated scene shows the finding. Its own run has then shrunk and repeated it."""
+        return self.cause.startswith(SCENE_CAUSE)
+
+    @property
     def is_repeated(self) -> bool:
-        return self.is_final or self.best.tried >= REPETITIONS
+        return self.is_final or self.is_scene or self.best.tried >= REPETITIONS
 
     @property
     def reproduction(self) -> str:
         """A phrase that says how often the finding has recurred, and whether its step is known."""
+        if self.is_scene:
+            return "shrunk and repeated within its run"
         showed, tried = len(self.best.showed), self.best.tried
         phrase = f"reproduced in {showed} of {counted(tried, 'run')}" if tried else "not repeated yet"
         if not tried and self.reduction.tried and self.best.choice.stages and not (self.isolation or self.points):
@@ -400,6 +443,8 @@ class SearchState(BaseModel):
     sightings: list[DamageSighting] = []
     """The damage of all runs, except those of flows. Earlier versions did not store it."""
     earlier_findings: list[EarlierFinding] = []
+    accepted_findings: list[RealFinding] = []
+    """The worst runs that `accept` covers (see `accepted.py`)."""
     moments: list[SavedTrigger] = []
     first_tries: dict[str, str] = {}
     """The result of first running each workload without faults: why it gets no further runs, or "" if it passed.
@@ -410,6 +455,8 @@ class SearchState(BaseModel):
     """The fault patterns that have produced a finding, each with the index of its system: `0 the leader is paused`."""
     runs_by_shape: dict[str, int] = {}
     """The number of runs of each fault pattern, with keys as in `shapes_with_findings`. Earlier versions did not store it."""
+    earlier_runs_by_shape: dict[str, int] = {}
+    """The same for the searches in earlier versions of the system."""
     misses_by_shape: dict[str, int] = {}
     """The number of runs of each fault pattern that missed their chance to see a stale read."""
     undecided_shapes: list[str] = []
@@ -478,6 +525,10 @@ class SearchState(BaseModel):
             test for run in self.runs if run.subject == subject and run.guarantees for test in run.guarantees.tests
         ]
         decided = {test.faults for test in tests if test.outcome != "unknown"}
+        summaries = (run.guarantees for run in self.runs if run.set_aside == "accepted" and run.subject == subject)
+        decided.update(
+            kind for summary in summaries if summary for damage in summary.accepted for kind in damage.faults
+        )
         reasons = {kind: self.excluded_kinds[subject][kind] for kind in self.unknown_kinds.get(subject, ())}
         for rule in (TRACKED_FILES, DECIDED):
             for test in (

@@ -7,21 +7,23 @@ import logging
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from copy import copy
 from dataclasses import replace
 from functools import cached_property, lru_cache
+from pathlib import Path
 from typing import Any
 
 from rashomon.faults.fault import RunContext
+from rashomon.harness.campaign.consistency import workload_for_promise
 from rashomon.harness.campaign.defaults import distinct_workloads, functions_of, options_for_search
 from rashomon.harness.campaign.ignored_settings import ignored_in_faults
 from rashomon.harness.campaign.load import parse_generated_json
 from rashomon.harness.campaign.requirements import check_upgrades
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.clusters.capabilities import why_not_on_this_processor
-from rashomon.harness.clusters.power import why_no_tracing
-from rashomon.harness.diagnosis.fault_kinds import RESTART
+from rashomon.harness.diagnosis.fault_kinds import PROMOTION, RESTART
 from rashomon.harness.errors import BadInput, MissingAbility
-from rashomon.harness.explore.real.choice import FaultItem, Load, RunChoice, split_named
+from rashomon.harness.explore.real.choice import Allowances, FaultItem, Load, RunChoice, split_named
 from rashomon.harness.explore.real.failed_restart import why_no_restart
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, FAULTS_BETWEEN_REPLICAS, MILD_LATENCY, Faults
 from rashomon.harness.fault_catalog import FAULTS, fault_traits, ignored_options
@@ -29,8 +31,11 @@ from rashomon.harness.history.flow_trials import FLOWS, STEP_FAULTS
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, NemesisSpec, RunSpec
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.by_name import make_system, with_consistency
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.maintenance import problem_of_maintenance
+from rashomon.harness.systems.promotion_commands import can_promote
+from rashomon.harness.systems.routers import has_routers
 from rashomon.harness.text import no_effect
 from rashomon.harness.workloads import WORKLOADS, stated_options
 from rashomon.harness.yaml_document import DocumentError
@@ -74,10 +79,12 @@ class Subject:
         self.entry = entry
         self.cases = cases
         first = cases[0]
-        self.name = str(first.system.model_copy(update={"options": _stated(first.system)}))
-        self.system = make_system(first.system.name)
+        self.name = str(first.system.model_copy(update={"options": first.system.stated_values}))
+        self.system = with_consistency(make_system(first.system.name), first.consistency)
+        self.allowances = Allowances()
         self.short_name = short_name(first.system.name)
         self.description_file = source_of(first.system.name).copied_file
+        self.is_builtin = Path(first.system.name).parent == BUILTIN_SYSTEMS_DIRECTORY
         self.explore = first.explore or ExploreSpec()
         self.fixed_keys = {key: value for key, value in entry.items() if key not in _NOT_KEPT}
         """The campaign keys that are copied into every generated run."""
@@ -85,7 +92,7 @@ class Subject:
         self.max_seconds: float = entry.get("duration_seconds", math.inf)
         self.require = entry.get("require")
         """The campaign's limits. They apply only to the runs of `as_written`."""
-        self.system_options = _stated(first.system)
+        self.system_options = first.system.stated_values
         client = self.system.client_interface
         self.mild_patterns = MILD_LATENCY if client and client.needs_mild_latency else {}
         self.workloads: dict[str, list[dict[str, Any]]] = {}
@@ -117,12 +124,29 @@ class Subject:
         """The cluster sizes to choose from, as values of the campaign key `replicas`."""
         self.services = self.system.services(first.replicas)
         is_real_cluster = self.system.client_interface is not None and not first.cluster_kind.is_simulated
-        can_aim = not (self.system.is_attached or self.services.reserved)
+        can_aim = not (self.system.is_attached or self.services.reserved or has_routers(self.system))
         self.may_show_leader = is_real_cluster and can_aim and self.replicas != [1]
         """Whether a run may find a leader by its writes."""
         varies_network = first.cluster_kind.is_simulated and self.explore.network and "simulation" not in entry
         self.networks = _NETWORKS if varies_network else ()
         """The values of the campaign key `simulation` to choose from."""
+
+    def allowing(self, allowances: Allowances) -> Subject:
+        """Return the subject whose new runs have these allowances, and the workloads that suit its weaker promise."""
+        if allowances == self.allowances:
+            return self
+        subject = copy(self)
+        subject.allowances = allowances
+        subject.entry = {**self.entry, **self._keys_of(allowances)}
+        subject.system = with_consistency(self.system, allowances.consistency)
+        names = filter(None, (workload_for_promise(subject.system, name) for name in self.workloads))
+        subject.workloads = {name: self.workloads.get(name, [{}]) for name in names}
+        return subject
+
+    def _keys_of(self, allowances: Allowances) -> Entry:
+        return _without_unset(
+            {**vars(allowances), "levels": {**self.fixed_keys.get("levels", {}), **allowances.levels}}
+        )
 
     def missing_roles(self, has_shown_leader: bool) -> list[str]:
         """Return the targets of the playbook for which a fault hits a random replica instead."""
@@ -156,6 +180,7 @@ class Subject:
             seed=seed,
             skips_idle_time=bool(self.entry.get("skip_idle_time")),
             has_maintenance=bool(self.entry.get("maintenance")),
+            allowances=self.allowances,
         )
 
     def campaign(self, choice: RunChoice) -> Entry:
@@ -174,7 +199,9 @@ class Subject:
             "checks": choice.is_value_test and WITHOUT_MODEL,
             "require": choice.has_limits and self.require,
         }
-        campaign |= _without_unset(chosen)
+        campaign |= _without_unset(chosen) | self._keys_of(choice.allowances)
+        if self.cases[0].accepted_files:  # a search avoids a failed start only once it has seen it
+            campaign.setdefault("synced_files", [])
         campaign["seeds"] = choice.seed
         campaign["faults"] = {choice.faults_name: choice.faults} if choice.faults else "none"
         for key, is_on in (("skip_idle_time", choice.skips_idle_time), ("maintenance", choice.has_maintenance)):
@@ -280,7 +307,7 @@ class Subject:
         faults = [_as_item(stream) for stream in case.nemesis.streams]
         choice = replace(
             self.new_choice(case.workload.name, stated_options(case.workload), seed),
-            system_options=_stated(case.system),
+            system_options=case.system.stated_values,
             replicas=self.entry.get("replicas") or case.replicas,
             seconds=case.duration_seconds,
             load=Load(case.clients.concurrency).updated(self.stated_clients),
@@ -384,7 +411,7 @@ class Subject:
             return [dict(options) for name, options in self.system.survived_faults if name == fault]
         choices = [choice for case in self.cases for choice in case.nemesis.choices]
         return [
-            {**_stated(choice), **choice.model_dump(include={"for_seconds"} & choice.model_fields_set)}
+            {**choice.named.stated_values, **choice.model_dump(include={"for_seconds"} & choice.model_fields_set)}
             for choice in choices
             if choice.fault == fault
         ]
@@ -392,6 +419,8 @@ class Subject:
     def _is_explored_by_default(self, fault: str) -> bool:
         if self.system.explored_faults is not None:
             return fault in self.system.explored_faults
+        if fault_traits(fault).category == PROMOTION:
+            return can_promote(self.system)
         if fault not in DEFAULT_FAULTS:
             return any(
                 fault in stage for mild in self.mild_patterns.values() for stage in (mild.faults, *mild.afterwards)
@@ -438,7 +467,7 @@ def why_impossible(entry: Entry) -> str | None:
         check_upgrades(case)
     except (BadInput, MissingAbility) as error:
         return str(error)
-    return why_no_tracing() if case.needs_sync_tracing and not case.cluster_kind.is_simulated else None
+    return None
 
 
 def named(name: str, options: Mapping[str, Any]) -> Any:
@@ -448,10 +477,6 @@ def named(name: str, options: Mapping[str, Any]) -> Any:
 
 def _without_unset(values: Mapping[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in values.items() if value}
-
-
-def _stated(chosen: Any) -> dict[str, Any]:
-    return {name: chosen.options[name] for name in chosen.stated}
 
 
 def _as_item(stream: FaultStream) -> FaultItem:
@@ -464,7 +489,7 @@ def _as_item(stream: FaultStream) -> FaultItem:
         schedule = {"at_seconds": stream.at_seconds}
 
     def item(choice: FaultChoice, more: Mapping[str, Any]) -> FaultItem:
-        return {choice.fault: {**_stated(choice), "for_seconds": choice.for_seconds, **more}}
+        return {choice.fault: {**choice.named.stated_values, "for_seconds": choice.for_seconds, **more}}
 
     if len(stream.choices) == 1:
         return item(stream.choices[0], schedule)

@@ -9,7 +9,7 @@ from typing import Any, Literal, NamedTuple, Protocol
 from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.diagnosis.explanation.request_steps import StepFinding
-from rashomon.harness.explore.real.choice import RunChoice
+from rashomon.harness.explore.real.choice import Allowances, RunChoice
 from rashomon.harness.explore.real.point_suspects import Suspects
 from rashomon.harness.explore.real.state import Purpose, RunCoverage
 from rashomon.harness.explore.real.trigger_events import TriggerKey
@@ -131,8 +131,10 @@ class RunOutcome:
     is_overloaded: bool = False
     """Whether the clients were too many for their own process, or for the healthy cluster."""
     failover_seconds: float | None = None
-    lacks_failover: bool = False
-    """Whether no other replica took writes while some had an outage."""
+    """The longest time from an outage of the leader until another replica took a write."""
+    seconds_without_failover: float = 0.0
+    """The longest such outage in which none did."""
+    recovery_seconds: float = 0.0
     cluster_seconds: float | None = None
     """See `Learned.cluster_seconds`."""
     setup_seconds: float = 0.0
@@ -161,10 +163,16 @@ class RunOutcome:
     was_announced: bool = False
     """Whether a violation was printed while the run lasted."""
     failed_after_violation: bool = False
+    allowances: Allowances = field(default_factory=Allowances)
+    """What later runs have to allow, so that the findings of this run do not hide others."""
     ballast: BallastRecord | None = None
     points: PointCoverage = field(default_factory=PointCoverage)
     suspects: Mapping[int, list[Suspects]] = field(default_factory=dict)
     """The result of `suspects_of` for the findings in `sentences`, if the run had crash points."""
+
+    @property
+    def has_accepted(self) -> bool:
+        return bool(self.guarantees and self.guarantees.accepted)
 
     @property
     def confirmed_anomalies(self) -> list[str]:

@@ -96,6 +96,8 @@ def _usual_error(operations: Sequence[HistoryOperation]) -> OperationError | Non
 
 
 def _blame_client(error: OperationError) -> Unusable:
+    if error.name == "UnusableResponse":
+        return Unusable("the responses did not fit the description; the history of that run has them")
     return Unusable(f"the client raised {_name(error)}")
 
 

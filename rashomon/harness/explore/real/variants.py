@@ -3,8 +3,6 @@
     opening   30 clients     .====..                 the first run, whose fault waits long for a failover
     repeated  30 clients     .==.==.==.==.==.        the same pattern again, because many bugs are races during a failover
     short     10 clients     .====..                 one fault
-    patient   10 clients     ....=============..     if the first run had no failover: some systems wait for 30 or 60 seconds,
-                                                     and others give a new member no vote at first
     light     10 clients     .====..====..           two short faults
     heavy     100 clients    ..============....      one long fault, during which the other replicas compact their logs
 
@@ -35,12 +33,11 @@ _LIGHT_PROGRAM_CLIENTS = {"concurrency": 10, "rate_per_second": 30}
 _HEAVY_PROGRAM_CLIENTS = {"concurrency": 20, "rate_per_second": 100}
 SHORT_SECONDS = (3, 8)
 _LONG_SECONDS = (20, 26)
-_PATIENT_SECONDS = 75
 _BRIEF_SECONDS = 2  # a shorter outage is meant to end before a failover
 _SAFE_FAILOVER_FACTOR = 1.5
 _FAILOVER_MARGIN_SECONDS = 2
 
-Variant = Literal["opening", "repeated", "patient", "short", "light", "heavy"]
+Variant = Literal["opening", "repeated", "short", "light", "heavy"]
 _CLIENTS_BY_VARIANT = {"opening": _OPENING_CLIENTS, "repeated": _OPENING_CLIENTS, "heavy": _HEAVY_CLIENTS}
 INJECTIONS_BY_VARIANT = {"repeated": 5, "light": 2}
 
@@ -74,19 +71,12 @@ def with_readers(subject: Subject, choice: RunChoice, stated_options: dict[str, 
 
 def fault_seconds(pattern: FaultPattern, variant: Variant, rng: random.Random) -> int:
     """Choose how long the faults of a pattern last. In the first pass, only an outage waits for the system's timeouts."""
-    if variant == "patient":
-        return _PATIENT_SECONDS
     shortest, longest = _LONG_SECONDS if variant in ("opening", "heavy") else SHORT_SECONDS
     if variant in ("light", "heavy"):
         return rng.randint(shortest, longest)
     lasting = [fault_traits(fault) for fault, options in pattern.faults.items() if "for_seconds" not in options]
     is_outage = any(traits.outage_phrase or traits.is_gradual or traits.category == "client" for traits in lasting)
     return longest if is_outage or len(pattern.faults) > 1 else SHORT_SECONDS[0]
-
-
-def fits_first_run(failover_seconds: float | None) -> bool:
-    """Return whether the fault of the first run was surely long enough for such a failover."""
-    return failover_seconds is not None and _SAFE_FAILOVER_FACTOR * failover_seconds <= _LONG_SECONDS[1]
 
 
 def lasting_for_failover(

@@ -35,13 +35,16 @@ _TOKEN = re.compile(
     )""",
     re.VERBOSE | re.DOTALL,
 )
+_FLAT = r"""(?: [^{}()"\\;\#^]++ | "[^"\\]*+" )"""
+_FLAT_TEXT = re.compile(f"{_FLAT}++", re.VERBOSE)
+"""Matches atoms, plain strings and vectors of these."""
 _FLAT_MAP = re.compile(
-    r"""[\s,]* (?: \#[A-Za-z:][^\s,;"()\[\]{}]* )?
-    \{ ( [^{}()"\\;\#^]* (?: "[^"\\]*" [^{}()"\\;\#^]* )* ) \}""",
+    rf"""[\s,]* (?: \#[A-Za-z:][^\s,;"()\[\]{{}}]* )?
+    \{{ ( (?: {_FLAT} | (?: (?<=[\s,\[]) \# )? \{{ {_FLAT}*+ \}} )*+ ) \}}""",
     re.VERBOSE,
 )
-"""Matches a map that contains only atoms, plain strings and vectors of these. Nearly every history event has this form."""
-_WORD = re.compile(r"""[^\s,\[\]"]+ | [\[\]] | "[^"]*" """, re.VERBOSE)
+"""Matches a map that contains only flat text, and maps and sets of such text. Nearly every history event has this form."""
+_WORD = re.compile(r"""[^\s,\[\]{}"\#]+ | [\[\]}] | \#?\{ | "[^"]*" """, re.VERBOSE)
 _BLANK = re.compile(r"(?:[\s,]|;[^\n]*(?:\n|\Z))*")
 _INTEGER = re.compile(r"[+-]?\d+N?")
 _FLOAT = re.compile(r"[+-]?\d+(?:\.\d*)?(?:[eE][+-]?\d+)?M?")
@@ -49,8 +52,7 @@ _NAMES = {"nil": None, "true": True, "false": False}
 _CHARACTERS = {"newline": "\n", "space": " ", "tab": "\t", "return": "\r", "formfeed": "\f", "backspace": "\b"}
 _ESCAPE = re.compile(r"\\(u[0-9A-Fa-f]{4}|.)", re.DOTALL)
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f"}
-_CLOSES = {"]": "[", ")": "("}
-_BRACKETS = ("{", "[", "(", "#{")
+_CLOSING_BRACKETS = {"[": "]", "(": ")", "{": "}", "#{": "}"}
 _OUTER = {"outer [": "[", "outer (": "("}
 """The stack markers for a bracket that encloses all events of a file. Its elements are yielded one at a time."""
 _CHUNK = 1 << 18
@@ -76,7 +78,9 @@ def loads(text: str) -> Any:
     """Parse a string that contains exactly one EDN value. Raises `BadLine` if it contains anything else."""
     if text.isdecimal() and len(text) < _LONG:
         return int(text)  # by far the most frequent value
-    values = [value for _, value in _Reader(StringIO(text), take_apart=False).items()]
+    values = _flat_values(text, _Atoms()) if _FLAT_TEXT.fullmatch(text) else None
+    if values is None:
+        values = [value for _, value in _Reader(StringIO(text), take_apart=False).items()]
     if len(values) != 1:
         raise BadLine(1, f"{text[:60]!r} is not one EDN value")
     return values[0]
@@ -142,43 +146,10 @@ class _Reader:
 
     def _flat_map(self, inside: str) -> dict[str, Any] | None:
         """Parse the text between a map's braces on the fast path. Return None if the map must be parsed token by token."""
-        if '"' in inside:
-            words = _WORD.findall(inside)
-        else:
-            words = inside.replace("[", " [ ").replace("]", " ] ").replace(",", " ").split()
-        try:
-            has_brackets = "[" in inside or "]" in inside
-            values = self._nested_values(words) if has_brackets else list(map(self._atoms.__getitem__, words))
-        except ValueError:
+        values = _flat_values(inside, self._atoms)
+        if values is None or len(values) % 2 or set(map(type, values[::2])) - {str}:
             return None
-        names = values[::2]
-        if len(values) % 2 or set(map(type, names)) - {str}:
-            return None
-        return dict(zip(names, values[1::2], strict=True))
-
-    def _nested_values(self, words: list[str]) -> list[Any]:
-        """Parse a list of words that includes square brackets into nested lists. Raises `ValueError` if brackets do not
-        match.
-        """
-        values: list[Any] = []
-        enclosing: list[list[Any]] = []
-        """For each open bracket, the values that precede it in the enclosing list."""
-        for word in words:
-            if word.isdecimal():  # most list elements are numbers, and too many are distinct for the cache of atoms
-                values.append(int(word))
-            elif word == "[":
-                enclosing.append(values)
-                values = []
-            elif word == "]":
-                if not 0 < len(enclosing) < _MAX_FLAT_DEPTH:
-                    raise ValueError("it closes nothing, or is nested too deeply")
-                enclosing[-1].append(values)
-                values = enclosing.pop()
-            else:
-                values.append(self._atoms[word])
-        if enclosing:
-            raise ValueError("it is never closed")
-        return values
+        return dict(zip(values[::2], values[1::2], strict=True))
 
     def _open(self, bracket: str) -> None:
         if len(self._stack) >= MAX_DEPTH:
@@ -230,7 +201,7 @@ class _Reader:
         stack = self._stack
         while stack:
             kind, values = stack[-1]
-            if kind in _BRACKETS:
+            if kind in _CLOSING_BRACKETS:
                 values.append(value)
                 return False
             if kind in _OUTER:
@@ -243,15 +214,10 @@ class _Reader:
     def _close(self, text: str) -> tuple[str, Any]:
         opened, values = self._stack.pop() if self._stack else ("", [])
         bracket = _OUTER.get(opened, opened)
-        if bracket != _CLOSES.get(text) and not (text == "}" and bracket in ("{", "#{")):
-            raise self._error(f"{text!r} has no matching opening bracket")
-        if bracket == "#{":
-            return opened, sorted(values, key=lambda value: (type(value).__name__, repr(value)))
-        if bracket == "{":
-            if len(values) % 2:
-                raise self._error("the last key of a map has no value")
-            return opened, {_name(key): value for key, value in zip(values[::2], values[1::2], strict=True)}
-        return opened, values
+        try:
+            return opened, _collection(bracket, values, text)
+        except ValueError as error:
+            raise self._error(str(error)) from None
 
     def _value(self, kind: str | None, text: str) -> Any:
         if kind == "string":
@@ -276,6 +242,56 @@ class _Atoms(dict[str, Any]):
         if len(self) < _CACHE_SIZE:
             self[text] = value
         return value
+
+
+def _flat_values(text: str, atoms: _Atoms) -> list[Any] | None:
+    """Parse atoms, plain strings and collections of these. Return None if the text must be parsed token by token."""
+    if '"' in text or "{" in text:
+        words = _WORD.findall(text)
+    else:
+        words = text.replace("[", " [ ").replace("]", " ] ").replace(",", " ").split()
+    try:
+        has_brackets = "[" in text or "]" in text or "{" in text
+        return _nested_values(words, atoms) if has_brackets else list(map(atoms.__getitem__, words))
+    except ValueError:
+        return None
+
+
+def _nested_values(words: list[str], atoms: _Atoms) -> list[Any]:
+    """Parse a list of words that includes brackets. Raises `ValueError` if the brackets do not match."""
+    values: list[Any] = []
+    enclosing: list[_Frame] = []
+    """Each open bracket, and the values that precede it in the enclosing collection."""
+    for word in words:
+        if word.isdecimal():  # most list elements are numbers, and too many are distinct for the cache of atoms
+            values.append(int(word))
+        elif word in _CLOSING_BRACKETS:
+            enclosing.append((word, values))
+            values = []
+        elif word == "]" or word == "}":
+            if not 0 < len(enclosing) < _MAX_FLAT_DEPTH:
+                raise ValueError("it closes nothing, or is nested too deeply")
+            opening, outer_values = enclosing.pop()
+            outer_values.append(_collection(opening, values, word))
+            values = outer_values
+        else:
+            values.append(atoms[word])
+    if enclosing:
+        raise ValueError("it is never closed")
+    return values
+
+
+def _collection(opening: str, values: list[Any], closing: str) -> Any:
+    """Return the array or object that stands for the values between two brackets. Raises `ValueError`."""
+    if _CLOSING_BRACKETS.get(opening) != closing:
+        raise ValueError(f"{closing!r} has no matching opening bracket")
+    if opening == "#{":
+        return sorted(values, key=lambda value: (type(value).__name__, repr(value)))
+    if opening == "{":
+        if len(values) % 2:
+            raise ValueError("the last key of a map has no value")
+        return {_name(key): value for key, value in zip(values[::2], values[1::2], strict=True)}
+    return values
 
 
 def _parsed(text: str) -> Any:

@@ -37,8 +37,7 @@ UTF_16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 def open_text(path: Path) -> TextIO:
     """Open a text file in UTF-8, with or without a byte order mark, or in UTF-16 with a byte order mark.
 
-    Bytes that are invalid in UTF-8 are decoded as Windows-1252, one character per byte, so that different strings stay
-    different.
+    Bytes that are invalid in UTF-8 are decoded as Windows-1252, so that different strings stay different.
     """
     with path.open("rb") as file:
         is_utf_16 = file.read(2) in UTF_16_MARKS
@@ -48,10 +47,8 @@ def open_text(path: Path) -> TextIO:
 
 
 def _read_as_windows(error: UnicodeError) -> tuple[str, int]:
-    if not isinstance(error, UnicodeDecodeError):
-        raise error
-    letters = (bytes((byte,)) for byte in error.object[error.start : error.end])
-    return "".join(byte.decode("cp1252", "ignore") or byte.decode("latin-1") for byte in letters), error.end
+    assert isinstance(error, UnicodeDecodeError)
+    return error.object[error.start : error.end].decode("cp1252", "backslashreplace"), error.end
 
 
 _WINDOWS_FALLBACK = "rashomon-windows"

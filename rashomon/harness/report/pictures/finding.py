@@ -25,6 +25,7 @@ from rashomon.harness.checkers.result import CheckResult, CrashEvidence, Finding
 from rashomon.harness.checkers.text.finding_lines import FindingLines, split_finding
 from rashomon.harness.diagnosis.fault_timeline import replica_order
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.scenes import SceneProof
 from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding
 from rashomon.harness.report.pictures.proof_axis import Gap, OrderAxis, Tick, TimeAxis
 from rashomon.harness.report.text import as_sentences, format_duration, format_time, plain_text, shorten_with_length
@@ -124,6 +125,7 @@ class FindingView:
     picture: Picture | None
     """The picture of the finding's operations, or None if it has no operations."""
     crash: CrashEvidence | None = field(default=None, kw_only=True)
+    scene: SceneProof | None = field(default=None, kw_only=True)
     served_by: str | None = field(default=None, kw_only=True)
     """The replica that responded to the stale read. None for other anomalies, and if that read or replica is unknown."""
     missed_write: DisplayedOperation | None = field(default=None, kw_only=True)
@@ -147,8 +149,9 @@ def read_findings(
     faults: Sequence[RecordedInjection],
     end: int,
     allowed: bool = False,
+    numbers: Sequence[int] = (),
 ) -> list[FindingView]:
-    """Prepare the findings of all checkers for display, each with a picture of its operations.
+    """Prepare the findings of all checkers, or those with these `numbers`, for display, each with a picture of its operations.
 
     For context, a picture also shows the `faults` and the `operations` on the finding's key that overlap its time axis.
     If `allowed` is set, return the anomalies that the isolation level allows instead of the violations.
@@ -156,7 +159,8 @@ def read_findings(
     findings = [(check, finding) for check in checks for finding in (check.allowed if allowed else check.findings)]
     return [
         _view(number, plain_text(check.checker, 60), finding, operations, faults, end)
-        for number, (check, finding) in enumerate(findings)
+        for number in numbers or range(len(findings))
+        for check, finding in [findings[number]]
     ]
 
 
@@ -198,6 +202,7 @@ def _view(
         missed_write=next((operation for operation in proof if operation.index == write is not None), None),
         has_other_key=finding.other_key is not None,
         crash=finding.crash,
+        scene=finding.scene,
         served_by=plain_text(reader, 80) if reader else None,
         facts=as_sentences(explanation.facts),
     )

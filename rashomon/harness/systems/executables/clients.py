@@ -16,7 +16,7 @@ Each line on a connection is a request, and gets a one-line response:
     {"members": true}                                 {"ok": ["n1", "n2", "n3"]}
     {"change": ["join", "n4"]}                        {"ok": null} once n4 is a member; `leave` works the same way
     {"shared": true}                                  {"ok": ["`Store.newest`"]}; see `shared_state.py`
-    {"transaction": "by turns"}                       a transaction that waits for each step; see `interactive_steps`
+    {"transaction": [["r", "x", null]]}               a transaction that waits for more steps; see `interactive_steps`
 
 An operation also has a `request_id`, which is the same for all its attempts. The client finds it in `self.request_id`.
 A response of a built-in client may also have `secrets`, which the harness then redacts, a `new_response` or a `server_role`.
@@ -515,21 +515,22 @@ def _quote_response(error: BaseException, client_frames: list[TracebackType]) ->
     return f" in {frame.f_locals[match[1]]!r}" if match and match[1] in frame.f_locals else ""
 
 
-def interactive_steps(stream: Any) -> Iterator[list[Any]]:
-    """Yield the steps of a transaction as the harness sends them.
+def interactive_steps(stream: Any, steps: list[Any]) -> Iterator[list[Any]]:
+    """Yield the first steps of a transaction, and further steps as the harness sends them.
 
-    Each `{"next": true}` message tells the harness that all earlier steps have been executed. The harness replies with
-    `{"step": ["w", "x", 5]}`, `{"end": "commit"}` or `{"end": "rollback"}`.
+    Each `{"next": true}` message tells the harness that all earlier steps have been executed. The harness replies with a
+    list such as `[["w", "x", 5], "commit"]` or `["rollback"]`.
     """
     while True:
+        for step in steps:
+            if step == "commit":
+                return
+            if step == "rollback":
+                raise InterruptedError("this transaction is broken off on purpose")
+            yield step
         stream.write(b'{"next": true}\n')
         stream.flush()
-        turn = json.loads(stream.readline() or '{"end": "rollback"}')
-        if turn.get("end") == "commit":
-            return
-        if "end" in turn:
-            raise InterruptedError("this transaction is broken off on purpose")
-        yield turn["step"]
+        steps = json.loads(stream.readline() or '["rollback"]')
 
 
 def serve(
@@ -542,7 +543,7 @@ def serve(
             for line in stream:
                 request = json.loads(line)
                 if "transaction" in request:
-                    request["transaction"] = interactive_steps(stream)
+                    request["transaction"] = interactive_steps(stream, request["transaction"])
                 stream.write(session.handle(request).encode() + b"\n")
                 stream.flush()
         finally:

@@ -38,6 +38,18 @@ _LOGIN_SECONDS_DURING_SETUP = 15.0
 LOGIN_REJECTED = "LoginRejected"
 PASSWORD_VARIABLE_BY_SCHEME = {"postgresql": "PGPASSWORD", "mysql": "MYSQL_PWD"}
 _MARKER = "rashomon-ready"
+_CHECKS_OF_EACH_REPLICA = (
+    (
+        "require_tables",
+        "the tables have not reached every replica",
+        "If a new table has to be distributed, write that statement under `sql.after_create`",
+    ),
+    (
+        "try_statements",
+        "a statement of the workloads is rejected",
+        "Remove that level from `levels`, or choose other statements with the options `lookup` and `upsert`",
+    ),
+)
 
 
 class DescribedSqlClient(ClientInterface):
@@ -104,7 +116,8 @@ class DescribedSqlClient(ClientInterface):
 
     def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
         settings = {**options, **self.section.model_dump(), "has_standbys": self._has_standbys}
-        settings["isolation"] = self._levels_in_use(options)[-1]
+        settings["levels"] = list(self._levels_in_use(options))
+        settings["isolation"] = settings["levels"][-1]
         return str(PACKAGE_DIRECTORY / "systems" / _CLASS_BY_SCHEME[self._scheme]), settings
 
     def secret_options(self, service_variables: Callable[[], Mapping[str, str]]) -> Mapping[str, Any]:
@@ -120,7 +133,7 @@ class DescribedSqlClient(ClientInterface):
         return {"secrets": secrets}
 
     def prepare_cluster(self, replicas: Sequence[str], connect: Callable[[], Client], seconds: float) -> None:
-        """Create the tables on a replica that takes writes, and wait until every replica has them."""
+        """Create the tables on a replica that takes writes, wait until every replica has them, and try the statements."""
         deadline = timing.monotonic() + seconds
         login_seconds = _LOGIN_SECONDS if self._has_ended_setup else _LOGIN_SECONDS_DURING_SETUP
         login_deadline = deadline
@@ -133,11 +146,17 @@ class DescribedSqlClient(ClientInterface):
             login_deadline = min(login_deadline, now + login_seconds) if len(rejections) == len(replicas) else deadline
             if rejections and now > login_deadline:
                 raise ClusterError(f"cannot log in: {rejections[0].message}. {self._login_advice}")
-            _pause_or_give_up(deadline, "no replica could create the tables", error_by_replica)
+            _pause_or_give_up(
+                deadline,
+                "no replica could create the tables",
+                error_by_replica,
+                "Check `sql`, and the rights of its user",
+            )
         # A standby may reject the login until the user has been replicated, so a rejection is no reason to stop here.
-        error_by_replica = {}
-        while not all(_succeeds(connect, replica, "require_tables", error_by_replica) for replica in replicas):
-            _pause_or_give_up(deadline, "the tables have not reached every replica", error_by_replica)
+        for function, problem, advice in _CHECKS_OF_EACH_REPLICA:
+            error_by_replica = {}
+            while not all(_succeeds(connect, replica, function, error_by_replica) for replica in replicas):
+                _pause_or_give_up(deadline, problem, error_by_replica, advice)
 
     def server_versions(self, replicas: Iterable[str], connect: Callable[[], Client]) -> dict[str, str]:
         outcomes = (call(connect(), replica, "versions", "") for replica in replicas)
@@ -176,8 +195,12 @@ def _succeeds(
     return outcome.type == "ok"
 
 
-def _pause_or_give_up(deadline: float, problem: str, error_by_replica: Mapping[str, OperationError]) -> None:
+def _pause_or_give_up(
+    deadline: float, problem: str, error_by_replica: Mapping[str, OperationError], advice: str
+) -> None:
     if timing.monotonic() > deadline:
         errors = "; ".join(f"{name}: {error.message or error.name}" for name, error in error_by_replica.items())
-        raise ClusterError(f"{problem} ({errors}). If the cluster only needs more time, raise `ready_seconds`")
+        raise ClusterError(
+            f"{problem} ({errors}). {advice}. If the cluster only needs more time, raise `ready_seconds`"
+        )
     timing.sleep(_PAUSE_SECONDS)

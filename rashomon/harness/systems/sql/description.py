@@ -63,6 +63,16 @@ class SqlDescription(DescriptionPart):
         description="The statements that a connection runs first. Each entry is a statement or a list of them, and the "
         "connections use the entries in turn. They cannot set the isolation level.",
     )
+    after_create: list[str] = Field(
+        default=[],
+        description="The statements that follow the creation of each table, such as one that distributes it. `{table}` is the "
+        "name of the table, and `{key}` that of its primary key column.",
+    )
+
+    @field_validator("after_create", mode="before")
+    @classmethod
+    def _as_list(cls, statements: Any) -> Any:
+        return [statements] if isinstance(statements, str) else statements
 
     @field_validator("url")
     @classmethod

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Sequence
-from itertools import accumulate, groupby
+from itertools import accumulate, groupby, product
 from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, Field, model_validator
@@ -49,8 +49,13 @@ class StartLine(DescriptionPart):
     run: str = Field(pattern=r"\S", description="The command, which `bash` runs in the directory of the description.")
     ports: list[Annotated[int, Field(ge=1, le=65535)]] = Field(
         default=[],
-        description="The TCP and UDP ports of `localhost` on which the replica listens. The next line starts when one of them "
-        "is open, and no other replica can use them.",
+        description="The TCP and UDP ports of `localhost` on which the replica listens. No other replica can use them. The "
+        "next line starts when all are open, or half of `ready_seconds` after the first one.",
+    )
+    late_ports: list[int] = Field(
+        default=[],
+        description="Those of `ports` that may open only after later lines, for example once the cluster has formed. The "
+        "clients wait for them, but the next line does not.",
     )
     restart: str = Field(
         default="",
@@ -86,6 +91,11 @@ class StartLine(DescriptionPart):
     def pause_seconds(self) -> float:
         """How long the line waits if it is only a `sleep`, or else 0."""
         return float(match[1]) if (match := _PAUSE.fullmatch(self.run)) else 0.0
+
+    @property
+    def awaited_ports(self) -> set[int]:
+        """The ports for which the next line waits."""
+        return set(self.ports) - set(self.late_ports)
 
     @property
     def is_background(self) -> bool:
@@ -171,6 +181,8 @@ def _check_lines(lines: list[StartLine]) -> list[StartLine]:
         if line.shared_ports and line.ports:
             sentence = "only a service that is no replica can have `shared_ports`: start it on a separate line"
             raise validation_error(sentence, number, "shared_ports")
+        if line.late_ports and not set(line.late_ports) < set(line.ports):
+            raise validation_error("list only some of the line's `ports` here", number, "late_ports")
         if line.restart and not line.ports:
             raise validation_error(
                 "only a replica is restarted: move this key to a line with `ports`", number, "restart"
@@ -214,10 +226,18 @@ def ports_by_replica(lines: Sequence[StartLine]) -> dict[str, list[int]]:
     return {replica: lines[index].ports for replica, index in replica_lines(lines).items()}
 
 
+def counterpart(port: int, owner_ports: Sequence[int], other_ports: Sequence[int]) -> int | None:
+    """Return the port of another replica that probably has the same purpose as `port` has for its owner, or None."""
+    if len(other_ports) == len(owner_ports):
+        return sorted(other_ports)[sorted(owner_ports).index(port)]
+    nearest = min(other_ports, key=lambda other: abs(other - port))
+    return nearest if min(owner_ports, key=lambda own: abs(own - nearest)) == port else None
+
+
 def likely_ports_of_replicas(lines: Sequence[StartLine], stated: Sequence[int]) -> list[list[int]]:
-    """Return the ports of each replica. The first one probably has the same purpose as the ports that examples have `stated`,
-    because it has the same rank among that replica's ports.
-    """
+    """Return the ports of each replica, beginning with the counterpart of the first `stated` port that some replica has."""
     all_ports = [sorted(ports) for ports in ports_by_replica(lines).values()]
-    rank = next((ports.index(port) for port in stated for ports in all_ports if port in ports), 0)
-    return [[*ports[rank:], *ports[:rank]] for ports in all_ports]
+    for port, owner_ports in product(stated, all_ports):
+        if port in owner_ports:
+            return [sorted(ports, key=lambda own: own != counterpart(port, owner_ports, ports)) for ports in all_ports]
+    return all_ports

@@ -68,8 +68,7 @@ class StartLinesSystem(ExternalSystem):
     def programs_at(self, place: Place) -> Programs:
         """Return how to start a replica once the set-up is complete."""
         index = latest_start_of(self.description.start, place.replica)
-        programs = self.programs_in_place_of(place.replica, self.description.start[index].run, place.folder)
-        return replace(programs, record=super().programs_at(place).record)
+        return self.programs_in_place_of(place.replica, self.description.start[index].run, place.folder)
 
     def programs_of(self, command: list[str], changes: Path) -> Programs:
         """Return how to run the command of a line. It gets no variable such as `$REPLICAS`, which its program might read."""
@@ -81,14 +80,19 @@ class StartLinesSystem(ExternalSystem):
         command = LineScript(changes.parent, index).command(text, self.description.start[index].is_background)
         return replace(self.programs_of(command, changes), has_open_input=self.description.open_input)
 
-    def programs_after_start(self, place: Place) -> Programs:
-        """Return how to run `after_each_start` for a replica, as if it were the last step."""
-        ports = enumerate(self.line_of(place.replica).ports, 1)
-        variables = [f"PORT{number if number > 1 else ''}={port}" for number, port in ports]
-        text = f"ME={place.replica} START={place.start} {' '.join(variables)}\n{self.description.after_each_start}"
+    def programs_after_start(self, place: Place, command: str = "", primary: str = "") -> Programs:
+        """Return how to run `after_each_start` or another command for a replica, as if it were the last step."""
+        variables = [f"ME={place.replica}", f"START={place.start}", *self._port_variables(place.replica, "PORT")]
+        if primary:
+            variables += [f"PRIMARY={primary}", *self._port_variables(primary, "PRIMARY_PORT")]
+        text = f"{' '.join(variables)}\n{command or self.description.after_each_start}"
         return self.programs_of(
             LineScript(place.folder.parent, len(self.description.start)).command(text), place.shared
         )
+
+    def _port_variables(self, replica: str, name: str) -> list[str]:
+        ports = enumerate(self.line_of(replica).ports, 1)
+        return [f"{name}{number if number > 1 else ''}={port}" for number, port in ports]
 
     def _line_variables(self) -> dict[str, str]:
         name = self.description.env_file

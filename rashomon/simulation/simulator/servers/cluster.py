@@ -10,11 +10,11 @@ from rashomon.faults import timing
 from rashomon.faults.cluster import CLIENT, ClusterError, DiskState, MemberChange, ReplicaState, WipeResult
 from rashomon.faults.restarts import Shutdown
 from rashomon.faults.targets import reported_members
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters import health
 from rashomon.harness.clusters.membership import ClusterMembership
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.scripts import ClusterScripts
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.system import HARNESS

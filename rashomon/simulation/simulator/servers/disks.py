@@ -1,7 +1,4 @@
-"""The disks of replicas in virtual time: slow and failing calls, and the loss of unsynced writes.
-
-The model of a file and the rule for rolling it back are those of a real cluster, which learns of the same calls through strace.
-"""
+"""The disks of replicas in virtual time: slow and failing calls, and the loss of unsynced writes."""
 
 from __future__ import annotations
 
@@ -18,14 +15,12 @@ from weakref import WeakKeyDictionary
 from rashomon.faults.cluster import DiskState
 from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
 from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
-from rashomon.harness.clusters import power
 from rashomon.harness.clusters.disks.damage import damage_file
 from rashomon.harness.clusters.disks.local import LocalDisks
-from rashomon.harness.clusters.disks.survey import FileSurvey, ReplicaSurvey, ValueSearch
-from rashomon.harness.clusters.tracing.activity import FileUse
-from rashomon.harness.clusters.tracing.disk import copy_content, have_same_content, regular_files
-from rashomon.harness.clusters.tracing.files import UNSEEN, File, FileChange
+from rashomon.harness.clusters.disks.survey import FileSurvey, FileUse, Loss, ReplicaSurvey, ValueSearch
+from rashomon.harness.file_content import copy_content, have_same_content, regular_files
 from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND
+from rashomon.simulation.simulator.servers.file_model import UNSEEN, File, FileChange, roll_back_files
 from rashomon.simulation.simulator.world import BaseWorld
 from rashomon.simulation.virtual_time.descriptors import DescriptorCopy
 from rashomon.simulation.virtual_time.file_view import InodeTable
@@ -100,10 +95,9 @@ class ServerDisk:
             raise CallFailed(errno.ENOSPC)
         if self._tracks_syncs and (number := self._inodes.of(file.identity).number) not in self._models:
             self._scratch.mkdir(exist_ok=True)
-            model = self._models[number] = File(synced=self._scratch / str(number), replays_content=True)
+            model = self._models[number] = File(self._scratch / str(number))
             try:
-                copy_content(Path(f"/proc/self/fd/{file.descriptor}"), self._scratch / str(number))
-                model.size = os.fstat(file.descriptor).st_size
+                copy_content(Path(f"/proc/self/fd/{file.descriptor}"), model.synced)
             except (PermissionError, IsADirectoryError):
                 model.give_up("it cannot be read")
 
@@ -152,9 +146,6 @@ class ServerDisk:
     def location(self) -> Mapping[str, Any]:
         return {"directory": str(self._directory)}
 
-    def last_calls(self) -> bytes:
-        return b""
-
     def damage(self, damage: FileDamage) -> DamagedFile:
         self.discard_trace()
         return damage_file(self._directory, damage)
@@ -165,18 +156,18 @@ class ServerDisk:
         self._changed_seconds.clear()
         shutil.rmtree(self._scratch, ignore_errors=True)
 
-    def drop_failed_writes(self) -> power.Loss:
+    def drop_failed_writes(self) -> Loss:
         return self.roll_back(only_failed=True)
 
     def crash(
         self, search: ValueSearch, loses_power: bool, partial: PartialWrites = NO_PARTIAL_WRITES
-    ) -> tuple[power.Loss, ReplicaSurvey]:
+    ) -> tuple[Loss, ReplicaSurvey]:
         paths_by_name = self._paths_by_name()
         number_by_name = {name: number for name, path in paths_by_name.items() if (number := self._number_of(path))}
         uses = {name: self._uses[number] for name, number in number_by_name.items() if number in self._uses}
         survey = FileSurvey(paths_by_name, [name for name, number in number_by_name.items() if number in self._changed])
         if not loses_power:
-            return power.Loss(0, {}), survey.finish(search.tracers, uses, power.Loss(0, {}), has_all_places=True)
+            return Loss(0, {}), survey.finish(search.tracers, uses, Loss(0, {}), has_all_places=True)
         inside = (name for name in number_by_name if not name.startswith("/"))
         unseen = [name for name in inside if self._has_unseen_changes(number_by_name[name], paths_by_name[name])]
         uses |= {name: replace(uses.get(name, FileUse()), has_unseen_changes=True) for name in unseen}
@@ -189,7 +180,7 @@ class ServerDisk:
         if number in self._uses and self._uses[number].has_unseen_changes:
             return True
         model = self._models.get(number)
-        if model is None or model.changes or model.unknown or model.synced is None:
+        if model is None or model.changes or model.unknown:
             return False
         return not have_same_content(model.synced, path)
 
@@ -205,7 +196,7 @@ class ServerDisk:
         paths = {f"{prefix}{path.relative_to(root)}": path for prefix, root in roots for path in regular_files(root)}
         return dict(sorted(paths.items()))
 
-    def roll_back(self, only_failed: bool, partial: PartialWrites = NO_PARTIAL_WRITES) -> power.Loss:
+    def roll_back(self, only_failed: bool, partial: PartialWrites = NO_PARTIAL_WRITES) -> Loss:
         """Discard the unsynced changes, or with `only_failed` those whose sync has failed."""
         paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
         seconds_by_name: dict[str, float] = {}
@@ -214,7 +205,7 @@ class ServerDisk:
             if model is not None and (model.changes or model.unknown):
                 paths_by_file[model].append(path)
                 seconds_by_name[str(path.relative_to(self._directory))] = self._changed_seconds.get(model, 0.0)
-        loss = power.roll_back_files(paths_by_file, self._directory, self._scratch, only_failed, partial)
+        loss = roll_back_files(paths_by_file, self._directory, only_failed, partial)
         self.discard_trace()
         files = [file._replace(modified_at=seconds_by_name.get(file.name, 0.0)) for file in loss.files]
         return replace(loss, files=files)

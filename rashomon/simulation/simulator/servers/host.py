@@ -11,10 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.executables.inside import PREPARE_FAILED
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.files import size_of_files
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place, Programs

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, Literal
 
-from rashomon.harness.clusters.waiting import wait_until
+from rashomon.faults.timing import wait_until
 from rashomon.harness.history.operation_errors import connect_failure
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.place import PING_SECONDS, Place
@@ -124,7 +124,7 @@ class PolledSystem(ExternalSystem):
         self.poller.is_eager = True
         responses: list[Response] = []
         self.poller.runner.request(f, place.replica, {"change": [f, other.replica]}, timeout_seconds, responses.append)
-        wait_until(lambda: bool(responses), float("inf"))
+        wait_until(lambda: responses, float("inf"))
         self.poller.runner.close_sessions(f)
         if "ok" not in responses[0]:
             return Outcome.info(next(iter(responses[0].values())))

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.external_loader import load_external_system
 from tests.support.wired import require_networks
 

@@ -19,6 +19,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(b'"leader"')
 
+    do_PUT = do_GET  # a run begins only after a write has succeeded
+
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])  # it would make the other thread notice SIGSTOP
 threading.Thread(target=http.server.HTTPServer(("0.0.0.0", 8000), Handler).serve_forever).start()
 os.mkfifo("fifo")

@@ -33,6 +33,7 @@ CAMPAIGN = {
     "systems": "store.yaml",
     "clients": {"concurrency": 6, "rate_per_second": 100},
     "recovery_seconds": 12,
+    "checks": {"checkers": ["linearizable"]},  # stale reads do not lower the promise then
     "faults": [{"partition": {"for_seconds": 2}}, {"kill": {"target": "all"}}],
 }
 
@@ -59,7 +60,7 @@ def test_a_loss_is_listed_above_a_stale_read_and_stops_counting_after_its_fix(tm
     (number,) = [number for number, found in enumerate(document["findings"], 1) if "lost write" in found["anomalies"]]
     assert document["findings"][0]["anomalies"][0] in ("stale read", "order reversed")
     assert output.rindex(f"finding {number}: lost write") < output.rindex("finding 1: ")
-    assert output.count("`consistency: eventual`") == 1
+    assert "later runs" not in output
     assert output.count("The final reads of this run") == 1  # for the loss, and not for the stale read
     (kept,) = [row["cells"] for row in document["consistency"][0]["rows"] if row["guarantee"] == "writes are kept"]
     assert "the leader may have been spared" in kept[1]["thin"]  # only one replica has been cut off

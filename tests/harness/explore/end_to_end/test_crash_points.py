@@ -20,7 +20,7 @@ from tests.support.file_store_runs import CAMPAIGN, DESCRIPTION, completed, run_
 from tests.support.snapshots import wording
 from tests.support.trial import Trial, ended
 from tests.support.waiting import wait_for
-from tests.support.wired import require_disk_errors, require_networks, require_strace
+from tests.support.wired import require_disk_errors, require_networks
 
 pytestmark = pytest.mark.long
 
@@ -130,7 +130,6 @@ def test_the_search_reduces_a_finding_to_its_point(tmp_path):
 
 
 def lose_power_before_syncs(directory, bug, partial_writes, times):
-    require_strace()
     fault = at("sync journal after write", power=True, partial_writes=partial_writes)
 
     def is_enough(history):

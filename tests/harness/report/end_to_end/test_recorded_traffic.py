@@ -69,7 +69,10 @@ def test_local_processes_and_their_password(tmp_path):
     assert any("partition" in " ".join(path.facts) for path in paths_of(result))
     assert "The path of the value" in result.report.read_text()
     files = [path for path in (tmp_path / "results").rglob("*") if path.is_file()]
-    assert [path.name for path in files if gossip_store.PASSWORD.encode() in path.read_bytes()] == ["traffic.pcap"]
+    # The check of the client is a run too, and has a stale read whenever a message is slower than the next request.
+    runs = [read_results(path.parent, []) for path in files if path.name == "results.json"]
+    traffic = {run.directory / "traffic.pcap" for run in runs if run.verdict != "valid"}
+    assert {path for path in files if gossip_store.PASSWORD.encode() in path.read_bytes()} == traffic != set()
 
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 7))])

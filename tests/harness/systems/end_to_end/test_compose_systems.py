@@ -112,7 +112,7 @@ def test_etcd_is_checked_as_it_is_without_containers(trial: Trial, serializable:
 def test_the_output_of_init_for_a_compose_file_runs_unchanged(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(trial.folder)
     code, output = trial.run("init", "docker-compose.yml", "--name", "mine")
-    assert code == 0, output
+    assert code == 0 and "primary, port" in output and "measured.failover_seconds" in output, output
     results = results_of(trial, (trial.folder / "break-mine.yaml").read_text("utf-8"))
     assert results["verdict"] == "valid", results["reason"]
     assert results["faults"]["verified"] == 2

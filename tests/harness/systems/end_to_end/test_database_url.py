@@ -8,7 +8,8 @@ import signal
 import sqlite3
 import subprocess
 import tempfile
-from contextlib import closing
+from contextlib import ExitStack, closing
+from itertools import takewhile
 from pathlib import Path
 
 import psycopg
@@ -17,7 +18,10 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
+from rashomon.harness.clusters.kinds import make_cluster
+from rashomon.harness.scenes.search import SceneSearch, find_venue
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.text import counted
 from tests.studies.end_to_end.test_isolation import assert_published_rows
 from tests.support.external_systems import require_program
 from tests.support.ports import free_port
@@ -78,9 +82,62 @@ def url(admin, credentials=f"app:{PASSWORD}"):
 @pytest.mark.long
 def test_postgresql_prevents_what_is_published(postgresql, tmp_path, monkeypatch):
     monkeypatch.setenv("PGPASSWORD", PASSWORD)
-    code, output = Trial(tmp_path).run("isolation", url(postgresql, "app"), "--json")
+    code, output = Trial(tmp_path).run("isolation", url(postgresql, "app"), "--json", "--seconds", "0")
     assert code == 0, output
     assert_published_rows("postgresql-plain", output)
+    assert tables(postgresql) == ["kv"]
+
+
+@pytest.mark.long
+def test_the_script_of_the_write_skew_in_postgresql_has_the_same_results_in_psql(postgresql):
+    database = make_system(url(postgresql))
+    with make_cluster("local", 1, database) as cluster:
+        cluster.begin_run("scenes", seed=0)
+        venue = find_venue(cluster)._replace(level="serializable")
+        search = SceneSearch(venue, "serializable", 1, lambda: bool(search.report.proofs))
+        (proof,) = search.run(300).proofs
+    assert (proof.anomaly, proof.needs) == ("write skew", ["ignored insert", "delete"])
+    assert len(proof.lines) <= 9
+    assert proof.repeats == 20
+
+    command = ["psql", "--no-psqlrc", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1", url(postgresql, "app")]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "env": {**os.environ, "PGPASSWORD": PASSWORD}}
+    with ExitStack() as stack:
+        consoles = {name: stack.enter_context(subprocess.Popen(command, text=True, **pipes)) for name in proof.sessions}
+        for block in proof.script.split("\n\n")[1:]:
+            heading, *lines = block.splitlines()
+            console = consoles[heading.removeprefix("-- ")]
+            for line in lines:
+                print(line, r"\echo done", sep="\n", file=console.stdin, flush=True)
+                output = list(takewhile(lambda text: text != "done", map(str.strip, console.stdout)))
+                expected = line.partition("  -- ")[2]
+                assert not expected or as_comment(line, output) == expected, proof.script
+                assert line != "COMMIT;" or output == ["COMMIT"]
+    assert tables(postgresql) == ["kv"]
+
+
+def as_comment(statement, output):
+    """Return the output of psql as a script describes it."""
+    if not statement.startswith("SELECT"):
+        return counted(int(output[0].split()[-1]), "row") + " affected"
+    rows = (row.rpartition("|") for row in output)
+    return " and ".join(f"{key} = '{value}'".removeprefix(" = ") for key, _, value in rows) or "no rows"
+
+
+@pytest.mark.long
+def test_a_violated_promise_fails_the_command_and_is_saved(postgresql, tmp_path):
+    arguments = ["--require", "read-committed=serializable", "--require", "serializable=causal"]
+    arguments += ["--require", "repeatable-read=causal", "--results", str(tmp_path)]
+    # A busy machine needs more time for the same scenes.
+    commands = (["isolation", url(postgresql), *arguments, "--seconds", seconds] for seconds in ("1", "10", "100"))
+    result = next(result for command in commands if (result := CliRunner().invoke(main, command)).exit_code)
+    assert result.exit_code == 1, result.output
+    assert "At read committed, which must be serializable" in result.output
+    assert "At serializable" not in result.output
+    (page,) = tmp_path.glob("isolation/*/scenes.html")
+    assert "BEGIN ISOLATION LEVEL READ COMMITTED;" in page.read_text()
+    assert list(page.parent.glob("read-committed-*.sql"))
+    assert "No order of the transactions explains" in (tmp_path / "isolation/junit.xml").read_text()
     assert tables(postgresql) == ["kv"]
 
 

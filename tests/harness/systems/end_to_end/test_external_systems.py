@@ -50,7 +50,7 @@ from tests.support.proxy import ProxyProcess
 from tests.support.snapshots import wording
 from tests.support.trial import RECOVERY_SECONDS, Trial, ended, with_short_recovery
 from tests.support.waiting import wait_for
-from tests.support.wired import require_networks, require_strace
+from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow
 
@@ -731,7 +731,6 @@ SURVIVE_POWER_LOSS = {  # the number of replicas for each system
 @pytest.mark.long
 @pytest.mark.parametrize("system", SURVIVE_POWER_LOSS if ALL_SYSTEMS else ["postgresql-plain"])
 def test_a_builtin_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Trial, system: str) -> None:
-    require_strace()
     skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system.partition(':')[0]}.yaml"))
     campaign = f"""
         systems: [{system}]
@@ -741,6 +740,20 @@ def test_a_builtin_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Tr
         workloads: register
         clients: {{concurrency: 3, rate_per_second: 20}}
         faults: {{power: [kill: {{power: true, target: all, at_seconds: [2], for_seconds: 0.1}}]}}
+    """
+    run_builtin_system(trial, campaign)
+    assert trial.outcome()["faults"]["verified"] == 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("system", ["galera", "postgresql-plain"] if ALL_SYSTEMS else ["postgresql-plain"])
+def test_a_builtin_system_returns_after_a_clean_stop_of_all_replicas(trial: Trial, system: str) -> None:
+    campaign = f"""
+        systems: {system}
+        replicas: 3
+        duration_seconds: 3
+        workloads: register
+        faults: {{restart: {{target: all, rolling: false, at_seconds: [2], for_seconds: 0.1}}}}
     """
     run_builtin_system(trial, campaign)
     assert trial.outcome()["faults"]["verified"] == 1

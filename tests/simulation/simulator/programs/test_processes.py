@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 import yaml
 
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.process_ids import find_marked
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.history.trace import CompactTrace
 from rashomon.harness.report.trace_file import read_step_file
 from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND

@@ -12,20 +12,26 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Hashable, Sequence
+from functools import partial
 from itertools import combinations
 
-from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.explain.core import Core, find_smallest
+from rashomon.harness.checkers.linearizable.explain.explainer import MAX_REPORTED_OPERATIONS, ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation import find_explaining
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import fact, format_finding, timeline
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, did, via, what, who
-from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, in_call_order, precedes
 from rashomon.harness.history.values import show
 
 _MAX_LISTED = 4
 _MAX_ADDS_NAMED = 2
+_MAX_SHORT_HISTORY = 200
+_MAX_EARLIER_SUMS = 10
+"""In a long history, a wrong sum is compared with this many of the latest earlier sums."""
 _NO_SUCH_SUM = "The counter returned a sum that no combination of the adds produces."
 
 
@@ -50,6 +56,14 @@ class CounterExplainer(ModelExplainer[Model]):
         explanation = explanation or _no_adds_fit(violation)
         return _with_repeated_adds(violation, explanation) if explanation.anomaly == "counter too high" else explanation
 
+    def find_core(
+        self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
+    ) -> tuple[Core | None, bool]:
+        """In a long history, try the bounds first, because the general search visits every reachable sum."""
+        if len(certain) > _MAX_SHORT_HISTORY and (core := _core_from_bounds(operations, certain, budget)):
+            return Core(in_call_order(core), is_minimal=True, possible_states=[]), False
+        return super().find_core(operations, certain, end, budget)
+
     def failed_writes_to_suspect(
         self, failed: Sequence[HistoryOperation], values: Collection[Hashable] | None
     ) -> list[HistoryOperation]:
@@ -61,6 +75,35 @@ class CounterExplainer(ModelExplainer[Model]):
         adds = [other for other in operations if other.f == "add" and other.value]
         count = operation.result // (adds[0].value if adds else 1) - (operation in adds)
         return bool(count > sum(add.began < end_of(operation) for add in adds if add is not operation))
+
+
+def _core_from_bounds(
+    operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], budget: Budget
+) -> list[HistoryOperation]:
+    """Return a few operations whose bounds exclude the sum of the first one in `certain`, or an empty list."""
+    late = certain[0]
+    if late.result is None:
+        return []
+    adds = [operation for operation in operations if operation.f == "add" and operation.value]
+    if _not_a_multiple([late], adds):
+        return [late]
+    earlier = [operation for operation in certain if operation.result is not None and precedes(operation, late)]
+
+    def excludes_sum(early: HistoryOperation | None, counted: Collection[HistoryOperation]) -> bool:
+        budget.check()
+        bounds = _SumBounds(early, late, set(counted), adds, by_sums=False)
+        return not bounds.lowest <= late.result <= bounds.highest
+
+    starts = [None, *earlier[:_MAX_EARLIER_SUMS]]
+    for early in starts:
+        if excludes_sum(early, ()):
+            return [late] if early is None else [early, late]
+    for early in [*starts[1:], None]:
+        applied = _SumBounds(early, late, set(certain), adds, by_sums=False).applied
+        applied.sort(key=lambda add: -abs(add.value))
+        if len(applied) <= MAX_REPORTED_OPERATIONS and excludes_sum(early, applied):
+            return [*filter(None, [early]), *find_smallest(applied, partial(excludes_sum, early)), late]
+    return []
 
 
 def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Explanation:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
-from itertools import islice
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
@@ -130,11 +129,13 @@ def _two_that_differ(violation: Violation, latest_first: Sequence[HistoryOperati
 
 
 def _differences(early: HistoryOperation, late: HistoryOperation) -> list[object]:
-    elements = _elements([operation for operation in (early, late) if operation.f != "read"] or [early, late])
-    differing = (
+    if early.f == late.f == "read":
+        in_both = _elements([early]).keys() & _elements([late]).keys()
+        return [element for element in _elements([early, late]) if element not in in_both][:_MAX_TRIED]
+    elements = _elements(operation for operation in (early, late) if operation.f != "read")
+    return [
         element for element in elements if {_is_present_after(early, element), _found(late, element)} == {True, False}
-    )
-    return list(islice(differing, _MAX_TRIED))
+    ]
 
 
 def _elements(operations: Iterable[HistoryOperation]) -> dict[object, object]:
@@ -227,8 +228,10 @@ def _two_reads(latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     if len(reads) != 2:
         return None
     late, early = reads
-    only_in_late = next((value for value in late.result if not _found(early, canonical(value))), None)
-    only_in_early = next((value for value in early.result if not _found(late, canonical(value))), None)
+    in_early = _elements([early])
+    in_late = _elements([late])
+    only_in_late = next((value for element, value in in_late.items() if element not in in_early), None)
+    only_in_early = next((value for element, value in in_early.items() if element not in in_late), None)
     if only_in_late is None or only_in_early is None:
         return None
     facts = in_order(

@@ -24,9 +24,9 @@ from docker.types import LogConfig, Mount
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
-from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import root_cause_message
 from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.death import last_lines
@@ -232,7 +232,7 @@ class Engine:
         def read() -> str:
             return self.read_file(container, container.token_file, _MAX_TOKEN_BYTES).decode().strip()
 
-        wait_until(lambda: bool(read()) or self.container(container.id).state != "up", _TOKEN_SECONDS)
+        wait_until(lambda: read() or self.container(container.id).state != "up", _TOKEN_SECONDS)
         return replace(container, token=read())
 
     def project_directories(self) -> list[str]:

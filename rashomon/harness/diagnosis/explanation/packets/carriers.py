@@ -40,8 +40,11 @@ class SightedValue:
         values: WrittenValues,
         timeline: Timeline,
         faults: Sequence[RecordedInjection],
+        is_routed: bool,
     ) -> None:
+        """`is_routed` says whether `entry` is a router."""
         self.tracer = tracer
+        self._is_routed = is_routed
         self.entry = entry
         self.write = values.write_by_tracer[tracer]
         self._visibility = visibility
@@ -97,10 +100,12 @@ class SightedValue:
         return self._sightings[message.number]
 
     def forward(self) -> SentMessage | None:
-        """Return the message in which a follower passed the write on to the leader, if that is how its path begins."""
+        """Return the message in which a follower or a router passed the write on to one replica, if its path begins so."""
         first = min(self.messages, key=lambda message: message.arrival_ns, default=None)
         if first is None or first.source != self.entry or first.arrival_ns > end_ns(self.write):
             return None
+        if self._is_routed and all(sent.target == first.target for sent in self.messages if sent.source == self.entry):
+            return first
         return None if self._timeline.may_lead(self.entry, first.time_ns) else first
 
     def for_results(self, message: SentMessage, excerpts: Excerpts) -> TracedMessage:

@@ -42,9 +42,11 @@ class RecordedRun:
         faults: Sequence[RecordedInjection],
         part_by_replica: Mapping[str, str],
         is_plain: bool,
+        routers: Sequence[str] = (),
     ) -> None:
         self.values = values
         self.timeline = timeline
+        self.routers = routers
         self.complete_from_ns = recording.complete_from_ns
         self.uncertainty_ns = recording.uncertainty_ns
         keys = {operation.key for operation in values.operations}
@@ -76,16 +78,22 @@ class RecordedRun:
             write = self.values.write_by_tracer[tracer]
             entry = self.clients.served(write).node if write.call_ns > self.complete_from_ns else None
             parts = self.visibility, self.values, self.timeline, self._faults
-            self._followed[tracer] = SightedValue(tracer, entry, *parts) if entry else None
+            self._followed[tracer] = SightedValue(tracer, entry, *parts, entry in self.routers) if entry else None
         return self._followed[tracer]
 
     def peers_of(self, replica: str) -> list[str]:
-        """Return a replica and those with the same part. Replicas of an application that only share a database are no peers."""
+        """Return a replica and those with the same part. Replicas of an application that only share a database are no peers.
+
+        A router has no copy. Its peers are the replicas behind it.
+        """
         part = self._part_by_replica.get(replica)
         peers = [name for name, other in self._part_by_replica.items() if other == part]
+        backends = [name for name in peers if name not in self.routers]
+        peers = peers if replica in self.routers else backends
         samples = self.visibility.sample_sightings.values()
         exchanged = sum(any({seen.source, seen.target} <= {*peers} for seen in sightings) for sightings in samples)
-        return peers if self.visibility.is_plain or 2 * exchanged > sum(map(bool, samples)) else [replica]
+        is_group = self.visibility.is_plain or 2 * exchanged > sum(map(bool, samples))
+        return backends if is_group and backends else [replica]
 
     def replication_factor(self, peers: Sequence[str]) -> int:
         """Return how many of these replicas get the writes of a key, when there is no fault."""

@@ -6,8 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rand::Rng;
-use serde_json::{from_value, json, Value};
+use serde_json::{Value, from_value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::mpsc;
 
@@ -67,7 +66,7 @@ impl Node {
 
 async fn retry_forever(node: Arc<Mutex<Node>>) {
     loop {
-        let delay = rand::thread_rng().gen_range(300..500);
+        let delay = rand::random_range(300..500);
         tokio::time::sleep(Duration::from_millis(delay)).await;
         let node = node.lock().unwrap();
         for (peer, values) in &node.unacknowledged_by_peer {

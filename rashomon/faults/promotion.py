@@ -1,0 +1,217 @@
+"""The fault `promote`, which fails over as a careful operator does. `harness/clusters/promotions.py` has the cluster's part."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from typing import Literal, Protocol, cast
+
+from pydantic import Field
+
+from rashomon.faults import timing
+from rashomon.faults.claims import ReplicaClaim
+from rashomon.faults.cluster import ClusterError, Link
+from rashomon.faults.context import FaultContext
+from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection, RunContext
+from rashomon.faults.restarts import MAX_STOP_SECONDS, RestartableCluster
+from rashomon.faults.scripts import ScriptResult
+from rashomon.faults.targets import LEADER, with_roles
+from rashomon.faults.traits import FaultTraits
+
+PROMOTED = "promoted"
+"""The field of a measurement that names the new primary. Stored histories depend on it."""
+_POLL_SECONDS = 0.05
+_REPLAY_SECONDS = 0.5
+"""How long the standbys get to apply what they have received, before they are compared."""
+_CATCH_UP_SECONDS = 5.0
+
+
+class Operator(Protocol):
+    """Performs the promotions of a cluster, whose attribute `promotions` it is."""
+
+    blocks_clients: bool
+    """Whether all requests of the workload are refused."""
+
+    @property
+    def data_replicas(self) -> list[str]:
+        """The primary, and the standbys that follow it."""
+
+    @property
+    def unfenced_outsiders(self) -> list[str]:
+        """The replicas that run, but have not rejoined since an earlier promotion."""
+
+    def can_promote(self, replica: str) -> bool: ...
+
+    def progress(self, replicas: Sequence[str]) -> dict[str, int] | None:
+        """Return numbers that are higher for the replicas with newer writes, or None if reads cannot tell."""
+
+    def promote(self, standby: str, old_primary: str) -> ScriptResult:
+        """Keep the clients from all other replicas, and run the command. The old primary returns only if it can rejoin."""
+
+    def confirm(self, primary: str) -> None:
+        """Note that a replica has taken over, so that the others may rejoin it."""
+
+
+class PromoteOptions(FaultOptions):
+    after: Literal["crash", "switchover"] = Field(
+        default="crash",
+        description="how the old primary ends: a `crash` kills it; a planned `switchover` blocks the clients, lets a "
+        "standby catch up, and stops it cleanly",
+    )
+
+
+class Promote(Fault):
+    """Fences the primary, and makes a standby the new primary with the description's command `promote`.
+
+    Of several standbys, it promotes the one that returns the newest writes. Clients then use only the new primary. The other
+    replicas serve them again once `rejoin` has succeeded after the healing, and they have caught up. Without `rejoin`, the
+    old primary stays down.
+
+    The fault is verified by checking that the standby reports the leader's role, or without roles, that it acknowledges writes.
+    """
+
+    name = "promote"
+    summary = "fences the primary, and promotes a standby with the operator's command"
+    Options = PromoteOptions
+    options: PromoteOptions
+    traits = FaultTraits(
+        category="promotion",
+        target_state="down",
+        is_gradual=True,
+        outage_phrase="was replaced",
+        hits_triggering_replica=False,
+    )
+
+    def unsupported_reason(self, run: RunContext) -> str | None:
+        if not run.has_promote_command:
+            return f"{self.name}: {run.system} has no command that promotes a replica: add `promote` to a system description"
+        if run.cluster_kind.is_simulated or len(run.replicas) < 2:
+            return f"{self.name}: a promotion needs `cluster: local`, and 2 replicas or more"
+        return None
+
+    def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
+        cluster, operator = cast(RestartableCluster, context.cluster), _operator(context)
+        if outsiders := operator.unfenced_outsiders:  # it may be the only standby with the newest writes
+            raise ClusterError(f"nothing was promoted, because {outsiders[0]} has not rejoined")
+        primary = _find_primary(context)
+        standbys = [replica for replica in operator.data_replicas if replica != primary]
+        if not any(map(operator.can_promote, standbys)):
+            raise ClusterError(f"no standby of {primary} has a `promote` command")
+        roles = with_roles(cluster, [primary]).roles
+        is_calm = self.options.after == "switchover" and not _is_disturbed(context, primary, standbys)
+        _choose_standby(context, standbys, is_calm, tolerates_lag=True)  # a refusal should not cost the primary
+        if self.options.after == "switchover":
+            try:
+                operator.blocks_clients = True
+                _stop_for_switchover(context, number, primary, standbys)
+            finally:
+                operator.blocks_clients = False
+        context.replicas.claim(number, {primary: ReplicaClaim.DOWN})
+        if len(standbys) > 1:
+            timing.sleep(_REPLAY_SECONDS)
+        try:
+            standby = _choose_standby(context, standbys, is_calm)
+            evidence = _promote(context, standby, primary)
+            description = f"{standby} in place of {primary}, after a {self.options.after}"
+        except ClusterError as error:
+            evidence = Evidence(False, str(error), [{"replica": primary, "was_killed": True}])
+            description = f"{primary} was stopped, but not replaced"
+        return Injection(self.name, number, (primary,), description, roles=roles, details={"evidence": evidence})
+
+    def verify(self, context: FaultContext, injection: Injection) -> Evidence:
+        evidence: Evidence = injection.details["evidence"]
+        return evidence
+
+    def heal(self, context: FaultContext, injection: Injection) -> None:
+        context.replicas.release(injection.number)
+
+    def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
+        (old_primary,) = injection.targets
+        state = context.cluster.state(old_primary)
+        return Evidence(True, f"the old primary {old_primary} {'stays down' if state == 'down' else 'runs again'}")
+
+
+def _operator(context: FaultContext) -> Operator:
+    operator: Operator | None = getattr(context.cluster, "promotions", None)
+    if operator is None:
+        raise ClusterError("this cluster cannot promote a replica")
+    return operator
+
+
+def _leaders(context: FaultContext, replicas: Sequence[str]) -> list[str]:
+    roles = with_roles(context.cluster, replicas).roles
+    return [replica for replica, role in roles.items() if role == (context.cluster.leader_role or LEADER)]
+
+
+def _find_primary(context: FaultContext) -> str:
+    """Return the leader, or else the only replica that another fault has stopped."""
+    replicas = _operator(context).data_replicas
+    found = _leaders(context, replicas) or [replica for replica in replicas if context.cluster.state(replica) != "up"]
+    if len(found) != 1:
+        raise ClusterError("no single replica was the primary, by its `leader_role` or by the writes that it took")
+    return found[0]
+
+
+def _choose_standby(context: FaultContext, standbys: Sequence[str], is_calm: bool, tolerates_lag: bool = False) -> str:
+    """Return the standby that an operator would promote. Raises `ClusterError` if any choice might lose writes needlessly.
+
+    `is_calm` says that all standbys get the time to catch up, so that they need not be compared.
+    """
+    operator = _operator(context)
+    for standby in standbys:
+        if (state := context.cluster.state(standby)) != "up":
+            raise ClusterError(f"nothing was promoted, because the standby {standby} was {state}")
+    candidates = list(filter(operator.can_promote, standbys))
+    progress = operator.progress(standbys) if len(standbys) > 1 else None
+    if progress is None and len(standbys) > 1 and not is_calm:
+        raise ClusterError(
+            "nothing was promoted, because reads did not show which standby has the newest writes: let the standbys serve "
+            "reads, or start only one of them"
+        )
+    if progress is None or tolerates_lag:
+        return candidates[0]
+    best, newest = (max(replicas, key=progress.__getitem__) for replicas in (candidates, standbys))
+    if progress[best] < progress[newest]:
+        raise ClusterError(f"{best} was not promoted, because {newest} had newer writes: give that a `promote` command")
+    return best
+
+
+def _is_disturbed(context: FaultContext, primary: str, standbys: Sequence[str]) -> bool:
+    return any(context.links.claims_on(Link(primary, standby)) for standby in standbys)
+
+
+def _stop_for_switchover(context: FaultContext, number: int, primary: str, standbys: Sequence[str]) -> None:
+    cluster, operator = cast(RestartableCluster, context.cluster), _operator(context)
+    timing.sleep(_REPLAY_SECONDS)
+
+    def lag() -> int | None:
+        progress = operator.progress([primary, *standbys])
+        return None if progress is None else progress.pop(primary) - max(progress.values())
+
+    # Without reads, only the time suggests that a standby has caught up, unless a fault has affected its link.
+    is_disturbed = _is_disturbed(context, primary, standbys)
+    if not timing.wait_until(lambda: lag() == 0, _CATCH_UP_SECONDS, _POLL_SECONDS) and (lag() or is_disturbed):
+        raise ClusterError(f"the switchover was called off, because no standby caught up with {primary}")
+    context.replicas.claim(number, {primary: ReplicaClaim.MAY_CRASH})
+    cluster.stop(primary, cluster.stop_settings(primary)[0] or "SIGTERM", MAX_STOP_SECONDS)
+
+
+def _promote(context: FaultContext, standby: str, old_primary: str) -> Evidence:
+    """Run the command, and wait for its effect. Raises `ClusterError` if it has none."""
+    cluster, operator = cast(RestartableCluster, context.cluster), _operator(context)
+    result = operator.promote(standby, old_primary)
+    seconds = cluster.ready_seconds if result.exit_code == 0 else _REPLAY_SECONDS
+    if not timing.wait_until(lambda: _leaders(context, [standby]), seconds, _POLL_SECONDS):
+        failure, advice = "did not take over", "correct the command"
+        if not cluster.leader_role and result.exit_code == 0:
+            failure = "acknowledged no write"
+            advice = (
+                f"if it waits for a synchronous standby, add `leader_role` and a `role` operation. Otherwise {advice}"
+            )
+        raise ClusterError(
+            f"{standby} {failure} within {seconds:g} s after `promote` {result}: {advice}. If the command promotes another "
+            "replica, write it as `promote: {REPLICA: COMMAND}`"
+        )
+    operator.confirm(standby)
+    sign = f"reports the role {cluster.leader_role}" if cluster.leader_role else "acknowledges writes"
+    return Evidence(True, f"{old_primary} is down, and {standby} {sign}", [{PROMOTED: standby, **result.as_json()}])

@@ -1,0 +1,366 @@
+"""Follows the calls with which a replica changes and syncs its files. `clusters/power.py` rolls the files back."""
+
+from __future__ import annotations
+
+import math
+import mmap
+import os
+import stat
+import time
+from collections import defaultdict
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from rashomon.harness.byte_ranges import END
+from rashomon.harness.call_server import files
+from rashomon.harness.call_server.files import FileLocation
+from rashomon.harness.call_server.notifications import SuspendedCall
+from rashomon.harness.call_server.process import process_id
+from rashomon.harness.call_server.undo_file import UndoFile, path_of
+from rashomon.harness.linux.native import Syscall
+from rashomon.harness.linux.seccomp import ArgumentTest
+from rashomon.harness.linux.tracing import BadAddress
+from rashomon.harness.logged_files import LoggedFile
+
+_MAP_SHARED, _MAP_ANONYMOUS = 0x1, 0x20
+_KEEP_SIZE, _ZEROES_RANGE, _MOVES_REST = 0x1, 0x12, 0x28  # modes of fallocate(2)
+_RENAMES = (Syscall.RENAME, Syscall.RENAMEAT, Syscall.RENAMEAT2)
+_TRUNCATIONS_BY_PATH = (Syscall.TRUNCATE, Syscall.OPEN, Syscall.OPENAT, Syscall.OPENAT2, Syscall.CREAT)
+_SYNC_DELAY_SECONDS = 0.5
+"""A rename that is younger than this at the replica's last call may have been about to be synced."""
+_PRUNE_SECONDS = 1.0
+_MAPPING_SECONDS = 1.0
+"""How long a mapping is assumed to exist after it was last seen. The call that creates it may not have ended before."""
+
+TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
+    **dict.fromkeys((Syscall.SYNC, Syscall.IO_SETUP, Syscall.FTRUNCATE, Syscall.FALLOCATE), ()),
+    **dict.fromkeys((*_RENAMES, *_TRUNCATIONS_BY_PATH), ()),
+    Syscall.OPEN: [ArgumentTest(1, os.O_TRUNC, os.O_TRUNC)],
+    Syscall.OPENAT: [ArgumentTest(2, os.O_TRUNC, os.O_TRUNC)],
+    Syscall.MMAP: [ArgumentTest(3, _MAP_SHARED, _MAP_SHARED | _MAP_ANONYMOUS)],
+}
+"""The calls that the undo log needs in addition to those of disk faults. `mprotect` is left out, because a signal could
+fail it, and runtimes call it all the time.
+"""
+
+Identity = tuple[int, int]
+
+
+@dataclass(eq=False)
+class _Entry:
+    file: UndoFile
+    is_tracked: bool
+    """Whether the file belongs to the replica's disk. The calls on other files are only counted."""
+    is_mapped: bool = False
+    may_be_mapped: bool = False
+    """Whether `mprotect` can make one of its mappings writable."""
+    mapping_seen_at: float = 0.0
+    has_unseen_mapping: bool = False
+    size_at_replacement: int = 0
+    """The size with which the file was last renamed over another file."""
+    untold: set[tuple[int, int]] = field(default_factory=set)
+    """The processes and descriptors that were open during the last failed sync, and have not reported it."""
+    write_times: list[float] = field(default_factory=list)
+    output_times: list[float] = field(default_factory=list)
+    sync_times: list[float] = field(default_factory=list)
+
+    def catch_up(self, caller: int | None) -> None:
+        self.has_unseen_mapping |= self.file.catch_up(caller) and self.may_be_mapped
+
+
+class UndoLog:
+    """The files that one replica has changed since its start. `processes` returns a thread of each of its processes."""
+
+    def __init__(self, processes: Callable[[], Collection[int]]) -> None:
+        self.location = FileLocation()
+        self.output: Identity | None = None
+        """The file that receives the replica's log."""
+        self.failure = ""
+        """An error that may have hidden a sync."""
+        self._processes = processes
+        self._entries: dict[Identity, _Entry] = {}
+        self._taken: list[_Entry] = []
+        self._direct: set[_Entry] = set()
+        """The files whose direct writes wait in the disk's cache, which a sync of any file flushes."""
+        self._renamed_at_by_directory: defaultdict[Identity, dict[_Entry, float]] = defaultdict(dict)
+        self._namespaces: dict[int, int] = {}
+        """Descriptors of the replica's mount namespaces. The paths of its files would be lost with them."""
+        self._last_call_at = self._pruned_at = 0.0
+
+    def observe(self, call: SuspendedCall, is_script: bool, has_failed: bool) -> None:
+        """Handle a call that the kernel is about to execute, or a sync that `has_failed`. What a script does is durable."""
+        self._last_call_at = time.time()
+        try:
+            if has_failed:
+                self._fail_sync(call)
+            elif call.number == Syscall.SYNCFS and files.descriptor_of(call) == -1:  # see `inside.py`
+                if not is_script:
+                    self.clear()
+            elif call.number in (*files.SYNCS, Syscall.SYNC):
+                self._sync(call)
+            elif call.number in _RENAMES:
+                self._rename(call)
+            elif entry := self._changed_entry(call, may_be_new=not is_script):
+                self._change(call, entry, is_script)
+        except (FileNotFoundError, ProcessLookupError, BadAddress):
+            pass  # the call will fail, or its thread has been killed
+        except OSError as error:
+            if call.is_pending():
+                self.failure = self.failure or str(error)
+
+    # Finding the file
+
+    def _known_entry(self, tid: int, status: os.stat_result) -> _Entry | None:
+        if entry := self._entries.get(identity_of(status)):
+            entry.catch_up(tid)
+        return entry
+
+    def _entry(self, tid: int, link: str, may_be_new: bool) -> _Entry | None:
+        status = os.stat(link)
+        if not stat.S_ISREG(status.st_mode) or identity_of(status) == self.output:
+            return None
+        if (entry := self._known_entry(tid, status)) or not may_be_new:
+            return entry
+        is_tracked = bool(self.location.name_of_link(tid, link))
+        if not is_tracked and (not status.st_nlink or os.readlink(link).startswith(("/proc/", "/sys/"))):
+            return None
+        self._prune()
+        if (namespace := os.stat(f"/proc/{tid}/ns/mnt").st_ino) not in self._namespaces:
+            self._namespaces[namespace] = os.open(f"/proc/{tid}/ns/mnt", os.O_RDONLY)
+        try:
+            file = UndoFile(os.open(link, os.O_RDONLY | os.O_NONBLOCK))
+        except (PermissionError, BlockingIOError):  # the file is write-only, or has a lease
+            file, is_tracked = UndoFile(os.open(link, os.O_PATH)), False
+        if identity_of(os.fstat(file.descriptor)) != identity_of(status):  # another thread has reused the descriptor
+            file.close()
+            return None
+        entry = self._entries[identity_of(status)] = _Entry(file, is_tracked)
+        return entry
+
+    def _changed_entry(self, call: SuspendedCall, may_be_new: bool) -> _Entry | None:
+        if call.number in _TRUNCATIONS_BY_PATH:
+            return self._truncated_entry(call, may_be_new)
+        if call.number == Syscall.MMAP and files.state_of_descriptor(call)[1] & os.O_ACCMODE != os.O_RDWR:
+            return None
+        if call.number in (*files.WRITES, *files.COPIES, Syscall.MMAP, Syscall.FTRUNCATE, Syscall.FALLOCATE):
+            return self._entry(call.tid, files.link_of(call), may_be_new)
+        return None
+
+    def _truncated_entry(self, call: SuspendedCall, may_be_new: bool) -> _Entry | None:
+        try:
+            (path,), flags = files.paths_of(call)
+            if (
+                call.number != Syscall.TRUNCATE and flags & (os.O_TRUNC | os.O_EXCL) != os.O_TRUNC
+            ) or not path.is_file():
+                return None
+            handle = os.open(path, os.O_PATH)
+        except OSError:
+            return None
+        try:
+            if not self.location.name_of_link(call.tid, link := path_of(handle)):
+                return self._entry(call.tid, link, may_be_new=False)
+            with suppress(OSError):  # an overlay copies the file up, which can change its inode number
+                os.close(os.open(link, os.O_WRONLY | os.O_NONBLOCK))
+            return self._entry(call.tid, link, may_be_new)
+        finally:
+            os.close(handle)
+
+    def _prune(self) -> None:
+        """Release the space of the files that have been deleted."""
+        if self._last_call_at < self._pruned_at + _PRUNE_SECONDS:
+            return
+        self._pruned_at = self._last_call_at
+        for identity, entry in list(self._entries.items()):
+            if not os.fstat(entry.file.descriptor).st_nlink:
+                self._direct.discard(entry)
+                self._entries.pop(identity).file.close()
+
+    # Changes
+
+    def _change(self, call: SuspendedCall, entry: _Entry, is_script: bool) -> None:
+        file = entry.file
+        if call.number == Syscall.MMAP:
+            entry.may_be_mapped = True
+            entry.mapping_seen_at = self._last_call_at
+            entry.is_mapped |= bool(call.arguments[2] & mmap.PROT_WRITE)
+            if entry.is_mapped and entry.is_tracked:
+                file.map()
+        elif is_script:
+            file.write_synchronously(call)
+        elif call.number in (*files.WRITES, *files.COPIES):
+            self._write(call, entry)
+        elif not entry.is_tracked:
+            return
+        elif call.number == Syscall.FALLOCATE:
+            mode, start, length = call.arguments[1:4]
+            file.write(start, start + length if mode & _ZEROES_RANGE else start)
+            if mode & _MOVES_REST:
+                file.write_synchronously(call)
+            elif not mode & _KEEP_SIZE and start + length > file.size:
+                file.resize(call, file.size)
+        elif size := call.arguments[1] if call.number in (Syscall.TRUNCATE, Syscall.FTRUNCATE) else 0:
+            file.resize(call, size)
+        elif file.size:
+            file.resize(call, 0)
+
+    def _write(self, call: SuspendedCall, entry: _Entry) -> None:
+        offset, flags = files.state_of_descriptor(call)
+        write = files.describe_write(call, offset, flags)
+        entry.write_times.append(self._last_call_at)
+        if files.descriptor_of(call) in (1, 2):
+            entry.output_times.append(self._last_call_at)
+        start = entry.file.size if write.offset is None else write.offset
+        if files.is_synchronous(call, flags):
+            entry.sync_times.append(self._last_call_at)
+            self._flush_cache()
+            entry.file.write_synchronously(call, start, start + write.length if write.is_positioned else END)
+        elif entry.is_tracked:
+            entry.file.write(start, start + write.length, write.is_positioned)
+            if write.is_direct:
+                self._direct.add(entry)
+
+    def _rename(self, call: SuspendedCall) -> None:
+        with suppress(OSError):  # the call will fail
+            (source, target), _ = files.paths_of(call)
+            if not (entry := self._entries.get(identity_of(source.lstat()))):
+                return
+            renamed_at_by_entry = self._renamed_at_by_directory[identity_of(target.parent.stat())]
+            renamed_at_by_entry.setdefault(entry, self._last_call_at)
+            replaced = self._entries.get(identity_of(target.lstat()))
+            entry.size_at_replacement = entry.file.size
+            if replaced and replaced is not entry:  # the new file continues the history of the old one
+                renamed_at_by_entry[entry] = renamed_at_by_entry.pop(replaced, self._last_call_at)
+                replaced.write_times += entry.write_times
+                replaced.sync_times += entry.sync_times
+                entry.write_times, replaced.write_times = replaced.write_times, []
+                entry.sync_times, replaced.sync_times = replaced.sync_times, []
+
+    # Syncs
+
+    def _sync(self, call: SuspendedCall) -> None:
+        if call.number in (Syscall.SYNC, Syscall.SYNCFS):
+            self.sync_all()
+        elif call.number == Syscall.MSYNC:
+            self._sync_mappings(call)
+        elif stat.S_IFMT((status := os.stat(files.link_of(call))).st_mode) in (stat.S_IFREG, stat.S_IFDIR):
+            self._flush_cache()
+            self._renamed_at_by_directory.pop(identity_of(status), None)
+            if entry := self._known_entry(call.tid, status):
+                entry.sync_times.append(self._last_call_at)
+                # Linux would have failed the sync of an untold descriptor. It succeeds here, so the program may rely on it.
+                is_untold = entry.untold and (process_id(call.tid), files.descriptor_of(call)) in entry.untold
+                self._notice_unmapping(call.tid, entry)
+                entry.file.sync(spares_failed=not is_untold)
+
+    def _notice_unmapping(self, tid: int, entry: _Entry) -> None:
+        """Each sync of a mapped file reads all of it. InnoDB syncs its log at each commit, and maps it only to recover."""
+        if entry.file.is_mapped and self._last_call_at > entry.mapping_seen_at + _MAPPING_SECONDS:
+            entry.mapping_seen_at = self._last_call_at
+            descriptor = entry.file.descriptor
+            if not (_may_map(tid, descriptor) or any(_may_map(other, descriptor) for other in self._processes())):
+                entry.file.unmap()
+
+    def _sync_mappings(self, call: SuspendedCall) -> None:
+        for path, start, end in files.mapped_ranges(call):
+            try:
+                status = os.stat(f"/proc/{call.tid}/root{path}")
+            except OSError:  # the file may have another name
+                entries = [entry for entry in self._entries.values() if entry.may_be_mapped]
+            else:
+                entries = list(filter(None, [self._known_entry(call.tid, status)]))
+            for entry in entries:
+                self._flush_cache()
+                entry.sync_times.append(self._last_call_at)
+                entry.file.sync(start, end)
+
+    def _flush_cache(self) -> None:
+        while self._direct:
+            self._direct.pop().file.sync(spares_failed=True)
+
+    def sync_all(self) -> None:
+        self._direct.clear()
+        self._renamed_at_by_directory.clear()
+        for entry in self._entries.values():
+            entry.catch_up(caller=0)
+            entry.file.sync()
+
+    def _fail_sync(self, call: SuspendedCall) -> None:
+        if call.number not in (Syscall.FSYNC, Syscall.FDATASYNC):
+            return
+        if entry := self._known_entry(call.tid, status := os.stat(files.link_of(call))):
+            if entry.file.fail_sync():
+                entry.untold = {
+                    opened for tid in {call.tid, *self._processes()} for opened in _descriptors_of(tid, status)
+                }
+            entry.untold.discard((process_id(call.tid), files.descriptor_of(call)))
+
+    # The end of the replica
+
+    def take(self, since: float) -> list[LoggedFile]:
+        """Describe the files of the stopped replica. They stay open, and unchanged by later calls, until `clear`."""
+        entries = [entry for entry in self._entries.values() if os.fstat(entry.file.descriptor).st_nlink]
+        logged = [self._describe(entry, since) for entry in entries]
+        self._taken += self._entries.values()
+        self._entries.clear()
+        self._direct.clear()
+        return logged
+
+    def _describe(self, entry: _Entry, since: float) -> LoggedFile:
+        entry.catch_up(caller=None)
+        renamed_at = min(
+            (times.get(entry, math.inf) for times in self._renamed_at_by_directory.values()), default=math.inf
+        )
+        return LoggedFile(
+            path_of(entry.file.descriptor),
+            entry.is_tracked,
+            entry.is_mapped,
+            entry.has_unseen_mapping,
+            entry in self._direct,
+            renamed_at < self._last_call_at - _SYNC_DELAY_SECONDS,
+            entry.size_at_replacement,
+            _count_since(entry.write_times, since),
+            _count_since(entry.output_times, since),
+            _count_since(entry.sync_times, since),
+            entry.file.unsynced_changes(),
+        )
+
+    def clear(self) -> None:
+        """Release all files, which then count as synced."""
+        for entry in (*self._entries.values(), *self._taken):
+            entry.file.close()
+        for descriptor in self._namespaces.values():
+            os.close(descriptor)
+        for collection in (self._entries, self._taken, self._direct, self._renamed_at_by_directory, self._namespaces):
+            collection.clear()
+        self.failure = ""
+
+
+def identity_of(status: os.stat_result) -> Identity:
+    return status.st_dev, status.st_ino
+
+
+def _count_since(times: Sequence[float], since: float) -> int:
+    return sum(moment >= since for moment in times)
+
+
+def _may_map(tid: int, descriptor: int) -> bool:
+    """Return whether a thread's process may have mapped a file. An overlay can show another inode number in `maps`."""
+    try:
+        maps = Path(f"/proc/{tid}/maps").read_bytes()
+    except OSError:
+        return True
+    name = os.fsencode(Path(path_of(descriptor)).readlink().name)
+    return b" %d " % os.fstat(descriptor).st_ino in maps or b"/" + name in maps
+
+
+def _descriptors_of(tid: int, status: os.stat_result) -> list[tuple[int, int]]:
+    """Return the descriptors by which a thread's process has a file open."""
+    opened = []
+    with suppress(FileNotFoundError, ProcessLookupError):
+        for link in Path(f"/proc/{tid}/fd").iterdir():
+            with suppress(FileNotFoundError):
+                if os.path.samestat(link.stat(), status):
+                    opened.append((process_id(tid), int(link.name)))
+    return opened

@@ -1,0 +1,19 @@
+"""Applies the key `accept` to a run, and says which entries would accept its findings.
+
+    disruptions.py    the takeovers, crashes and power losses that may lose the latest writes
+    misses.py         every acknowledged change that an operation has missed
+    past_states.py    whether a read of a set or a list is merely stale
+    revision.py       the history without the misses that an entry accepts
+    entries.py        compares a `Behavior` with the entries, and words the narrowest entry for it
+    run.py            what the checkers and the final reads of a run call
+
+Design decisions:
+
+**Each missed change is matched, not each finding.** A checker reports only the first contradiction of a key, and only a few
+keys. Dropping its findings would hide everything behind them. The checkers therefore get a history in which exactly the
+accepted writes may never have happened. Whatever they still report is a finding, with a proof that needs no accepted write.
+Searches group and reduce only those findings, so they cannot mix them up with accepted behavior.
+
+**Whatever is not understood stays in the history.** Registers, sets and lists of unique values are revised. A counter or
+a queue does not show which change an operation has missed, so its losses remain findings.
+"""

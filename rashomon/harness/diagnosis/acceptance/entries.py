@@ -1,0 +1,134 @@
+"""Compares a `Behavior` with the entries of `accept`, and words the narrowest entry that accepts it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from itertools import chain, count
+from operator import attrgetter
+from typing import Final
+
+from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
+from rashomon.harness.checkers.guarantees import (
+    DELETES_KEPT,
+    READS_CURRENT,
+    REPLICAS_RECOVER,
+    WRITES_KEPT,
+    severity_rank,
+)
+from rashomon.harness.spec.accept import AcceptEntry, accept_line
+from rashomon.harness.text import counted, join_names
+
+# The values of `Behavior.kind`. Each is also the key of its entry.
+LOST_BEFORE: Final = "lost_before"
+LOST_AFTER: Final = "lost_after"
+STALE: Final = "stale_seconds"
+FAILED_START: Final = "failed_start"
+ISOLATION: Final = "isolation"
+TAKEOVER: Final = "takeover"
+
+_NOUN_BY_GUARANTEE = {
+    WRITES_KEPT: "write",
+    DELETES_KEPT: "delete",
+    READS_CURRENT: "read",
+    REPLICAS_RECOVER: "failed start",
+}
+_ROUND_NUMBERS = (1, 1.5, 2, 3, 5, 7.5)
+
+
+def accepting_entry(entries: Sequence[AcceptEntry], behavior: Behavior) -> AcceptEntry | None:
+    return next((entry for entry in entries if _accepts(entry, behavior)), None)
+
+
+def are_accepted(entries: Sequence[AcceptEntry], behaviors: Sequence[Behavior]) -> bool:
+    """Return whether the entries accept a finding with these behaviors. No entry accepts a finding without any."""
+    return bool(behaviors) and all(accepting_entry(entries, behavior) for behavior in behaviors)
+
+
+def _accepts(entry: AcceptEntry, behavior: Behavior) -> bool:
+    if behavior.kind == STALE:
+        return entry.stale_seconds is not None and behavior.seconds <= entry.stale_seconds
+    has_file = entry.file is None or any(fnmatchcase(name, entry.file) for name in behavior.parts)
+    return (
+        entry.conditions.get(behavior.kind) == behavior.name
+        and behavior.seconds <= (entry.within_seconds or 0)
+        and has_file
+        and {*(entry.statements or ())} <= {*behavior.parts}
+    )
+
+
+def widest(behaviors: Iterable[Behavior]) -> list[Behavior]:
+    """Of the behaviors that differ only in their time, keep the longest."""
+    ordered = sorted(behaviors, key=attrgetter("seconds"))
+    return list({(behavior.kind, behavior.name, *behavior.parts): behavior for behavior in ordered}.values())[::-1]
+
+
+def needed_by_all(findings: Sequence[Sequence[Behavior]]) -> list[Behavior]:
+    """Return the behaviors of several findings together, or none if no entry can accept one of the findings."""
+    return widest(chain.from_iterable(findings)) if all(findings) else []
+
+
+def narrowest_entries(behaviors: Iterable[Behavior]) -> str:
+    """Return the line that accepts these behaviors, or an empty string if there are none."""
+    entries = list(map(_narrowest_entry, widest(behaviors)))
+    return accept_line(entries) if entries else ""
+
+
+def file_pattern(failed_start: Behavior) -> str:
+    """Return the damaged file that an error names, or an empty string. The number of a log's segment differs between runs."""
+    return re.sub(r"\d+", "*", failed_start.parts[0]) if failed_start.parts else ""
+
+
+def _narrowest_entry(behavior: Behavior) -> dict[str, object]:
+    kind, name = behavior.kind, behavior.name
+    if kind == FAILED_START:
+        return {kind: name} | ({"file": file_pattern(behavior)} if behavior.parts else {})
+    if kind == ISOLATION:
+        return {kind: name, "statements": list(behavior.parts)}
+    limits = (round(factor * 10.0**exponent, 2) for exponent in count(-1) for factor in _ROUND_NUMBERS)
+    seconds = next(int(limit) if limit.is_integer() else limit for limit in limits if limit > behavior.seconds)
+    return {kind: seconds} if kind == STALE else {kind: name, "within_seconds": seconds}
+
+
+def add_up(damage: Sequence[AcceptedDamage]) -> AcceptedDamage:
+    """Return the worst of several records of one entry and guarantee, with their total count."""
+    worst = max(damage, key=lambda item: item.behavior.seconds)
+    return replace(worst, count=sum(item.count for item in damage))
+
+
+def count_accepted(damage: AcceptedDamage) -> str:
+    """Return a phrase such as `41 writes`."""
+    return counted(damage.count, _NOUN_BY_GUARANTEE.get(damage.guarantee, "finding"))
+
+
+def describe_accepted(damage: AcceptedDamage) -> str:
+    """Return a phrase such as `41 writes, the oldest 1.04 s before a takeover`."""
+    behavior = damage.behavior
+    seconds = f"{behavior.seconds:.2f} s"
+    circumstances = {
+        LOST_BEFORE: f"the oldest {seconds} before a {behavior.name}",
+        LOST_AFTER: f"on the old primary, up to {seconds} after a takeover",
+        STALE: f"stale by up to {seconds}",
+        FAILED_START: " for ".join([f"with the error `{behavior.name}`", *behavior.parts[:1]]),
+        ISOLATION: f"at {behavior.name} with {join_names(behavior.parts)}",
+    }
+    return f"{count_accepted(damage)}, {circumstances.get(behavior.kind, '')}"
+
+
+def summarize_accepted(damage: Iterable[AcceptedDamage]) -> list[str]:
+    """Return a sentence for each entry that has matched, with its reason."""
+    by_entry: dict[tuple[str, str], dict[str, list[AcceptedDamage]]] = {}
+    for item in damage:
+        by_entry.setdefault((item.entry, item.reason), {}).setdefault(item.guarantee, []).append(item)
+    sentences = []
+    for (_, reason), by_guarantee in by_entry.items():
+        totals = (add_up(by_guarantee[guarantee]) for guarantee in sorted(by_guarantee, key=severity_rank))
+        sentences.append(f"accepted: {'; '.join(map(describe_accepted, totals))}. Reason: {reason}")
+    return sentences
+
+
+def describe_unmatched(entries: Iterable[AcceptEntry], damage: Iterable[AcceptedDamage]) -> list[str]:
+    matched = {item.entry for item in damage}
+    return [f"never matched: {entry}" for entry in dict.fromkeys(map(str, entries)) if entry not in matched]

@@ -1,0 +1,174 @@
+"""Applies `accept` to the checkers and to the final reads of one run."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cached_property
+from typing import Any
+
+from rashomon.harness.campaign.checks import checker_names
+from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
+from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
+from rashomon.harness.checkers.guarantees import (
+    DELETES_KEPT,
+    READS_CURRENT,
+    REPLICAS_RECOVER,
+    TRANSACTIONS_ISOLATED,
+    WRITES_KEPT,
+)
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.run.liveness import NO_PROGRESS
+from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis.acceptance.disruptions import Disruption, find_disruptions
+from rashomon.harness.diagnosis.acceptance.entries import FAILED_START, ISOLATION, accepting_entry, add_up, widest
+from rashomon.harness.diagnosis.acceptance.revision import Promise, Revision
+from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts, root_of_failed_start
+from rashomon.harness.diagnosis.fault_kinds import faults_behind, kinds_of_injections
+from rashomon.harness.diagnosis.record import RunEvidence
+from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.faults import find_injections
+from rashomon.harness.history.functions import DELETE
+from rashomon.harness.history.operations import HistoryOperation, in_call_order, pair_events
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.workloads import WORKLOADS
+
+_REGISTER_MODELS = ("register", "kv")
+_ELEMENT_MODELS = ("set", "eventual-set", "log")
+_ORDERING_CHECKERS = frozenset({"sequential", "causal", "consistency"})
+
+Statuses = Callable[[], Sequence[dict[str, Any]]]
+
+
+class RunAcceptance:
+    """The `Excuses` of a run's checkers. Afterwards, it knows what was accepted, and what would accept the rest."""
+
+    def __init__(self, spec: RunSpec, history: Sequence[Event], statuses: Statuses) -> None:
+        self._spec = spec
+        self._history = history
+        self._statuses = statuses
+        self._workload = WORKLOADS[spec.workload.name]
+        self._accepted_findings: dict[str, AcceptedDamage] = {}
+
+    @cached_property
+    def _run(self) -> RunEvidence:
+        return RunEvidence.of(self._spec, self._history, find_injections(self._history), self._statuses())
+
+    def _is_read(self, operation: HistoryOperation) -> bool:
+        return bool(self._workload.is_read({"f": operation.f, "key": operation.key, "value": operation.value}))
+
+    @cached_property
+    def _disruptions(self) -> list[Disruption]:
+        writes = pair_events(self._history, lambda operation: not self._is_read(operation))
+        return find_disruptions(self._run, in_call_order(writes.with_failed()))
+
+    def revision_of(self, events: Sequence[Event]) -> Revision | None:
+        """Return the revision of the history or of some of its keys. None if the workload does not show its misses."""
+        spec = self._spec
+        model = self._workload.model_for(spec.workload.options)
+        if model not in (*_REGISTER_MODELS, *_ELEMENT_MODELS) and not self._workload.has_transactions():
+            return None
+        is_current = looks_for_stale_reads(spec)
+        has_order = spec.checks.staleness_limit_ms is not None or _ORDERING_CHECKERS.intersection(checker_names(spec))
+        promise = Promise(model in _REGISTER_MODELS, is_current, is_current or bool(has_order))
+        with suppress(BadHistory, TypeError, ValueError):  # the checkers report results of the wrong type
+            return Revision(pair_events(events).operations, self._disruptions, spec.accept, promise)
+        return None
+
+    @cached_property
+    def _revision(self) -> Revision | None:
+        return self.revision_of(self._history)
+
+    @property
+    def _accepted_misses(self) -> Revision | None:
+        return self._revision if self._spec.accepts_misses else None
+
+    def revise(self, history: Sequence[Event]) -> Sequence[Event]:
+        return self._accepted_misses.revised(history) if self._accepted_misses else history
+
+    def sift(self, results: Sequence[CheckResult]) -> list[CheckResult]:
+        if not self._spec.accept:
+            return list(results)
+        explained = explain_failed_starts(results, self._run.faults, self._history)
+        return [self._sifted(result) if result.verdict == "violation" else result for result in explained]
+
+    def _sifted(self, result: CheckResult) -> CheckResult:
+        others = [finding for finding in result.findings if not self._accept(finding)]
+        if len(others) == len(result.findings):
+            return result
+        if proved := [finding for finding in others if finding.anomaly != NO_PROGRESS]:
+            return replace(result, sentence=first_line(proved[0].sentence), findings=proved)
+        if others:
+            return CheckResult(result.checker, "unknown", "the cluster did not recover from an accepted failed start")
+        return replace(result, verdict="valid", sentence="all findings are accepted", findings=[])
+
+    def _accept(self, finding: Finding) -> bool:
+        behavior = self._behavior_of(finding)
+        if behavior is None or not accepting_entry(self._spec.accept, behavior):
+            return False
+        guarantee = REPLICAS_RECOVER if behavior.kind == FAILED_START else TRANSACTIONS_ISOLATED
+        time_ns = finding.prefix_end or 0
+        self._accepted_findings[finding.sentence] = self._damage(behavior, guarantee, time_ns, time_ns)
+        return True
+
+    def _behavior_of(self, finding: Finding) -> Behavior | None:
+        """Return the facts of a finding that is accepted as a whole."""
+        if root := root_of_failed_start(finding, self._run.faults):
+            return Behavior(kind=FAILED_START, name=root.error, parts=root.files)
+        if scene := finding.scene:
+            return Behavior(kind=ISOLATION, name=scene.level, parts=list(scene.needs))
+        return None
+
+    def _damage(self, behavior: Behavior, guarantee: str, first_ns: float, last_ns: float) -> AcceptedDamage:
+        entry = accepting_entry(self._spec.accept, behavior)
+        assert entry is not None
+        faults = kinds_of_injections(faults_behind(self._run.faults, first_ns, last_ns))
+        return AcceptedDamage(
+            entry=str(entry), reason=entry.reason, guarantee=guarantee, faults=faults, behavior=behavior, count=1
+        )
+
+    def accepted(self) -> list[AcceptedDamage]:
+        """Return a record for each entry, guarantee and combination of faults."""
+        damage = list(self._accepted_findings.values())
+        for operation, behavior, *period in self._accepted_misses.matches.values() if self._accepted_misses else ():
+            is_read = self._is_read(operation) or operation.result is False
+            guarantee = DELETES_KEPT if operation.f == DELETE else READS_CURRENT if is_read else WRITES_KEPT
+            damage.append(self._damage(behavior, guarantee, *period))
+        groups: dict[tuple[str, ...], list[AcceptedDamage]] = defaultdict(list)
+        for item in damage:
+            groups[item.entry, item.guarantee, *item.faults].append(item)
+        return [add_up(groups[key]) for key in sorted(groups)]
+
+    def with_behaviors(self, checks: Sequence[CheckResult]) -> list[CheckResult]:
+        """Add to each diagnosis what has to be accepted for its finding, and for all misses of the same kind in the run."""
+        has_proofs = any(finding.operations for check in checks for finding in check.findings)
+        needs = self._revision.needs_by_operation() if has_proofs and self._revision else {}
+        worst = widest(filter(None, (behavior for behaviors in needs.values() for behavior in behaviors)))
+
+        def completed(finding: Finding) -> Finding:
+            own = [need for operation in finding.operations for need in needs.get(operation.get("index", -1), ())]
+            kinds = {(need.kind, need.name) for need in own if need} if all(own) else set()
+            whole = self._behavior_of(finding)
+            behaviors = [whole] if whole else [need for need in worst if (need.kind, need.name) in kinds]
+            return replace(finding, diagnosis=finding.diagnosis and replace(finding.diagnosis, behaviors=behaviors))
+
+        return [replace(check, findings=list(map(completed, check.findings))) for check in checks]
+
+
+def reviser_of_final_reads(
+    spec: RunSpec, history: Callable[[], Sequence[Event]], statuses: Statuses
+) -> Callable[[Sequence[Event]], Sequence[Event]]:
+    """Return the `PhaseControls.revise` of a run, with which its final reads do not wait for accepted losses."""
+    acceptance: RunAcceptance | None = None
+
+    def revise(events: Sequence[Event]) -> Sequence[Event]:
+        nonlocal acceptance
+        if not spec.accepts_misses:
+            return events
+        acceptance = acceptance or RunAcceptance(spec, history(), statuses)
+        revision = acceptance.revision_of(events)
+        return revision.revised(events) if revision else events
+
+    return revise

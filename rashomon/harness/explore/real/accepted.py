@@ -1,0 +1,56 @@
+"""Remembers what `accept` has matched in a search, so that a change of that key takes effect in the next invocation.
+
+An accepted behavior is no finding, so nothing repeats or reduces it. Its worst run is kept in the form of a finding. If no
+entry covers that run any more, it counts like any finding from before a change (see `rechecks.py`).
+"""
+
+from __future__ import annotations
+
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
+from rashomon.harness.checkers.diagnosis import AcceptedDamage
+from rashomon.harness.checkers.guarantees import DELETES_KEPT, READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
+from rashomon.harness.checkers.run.conditions import LOST_WRITE
+from rashomon.harness.checkers.run.liveness import CRASHED
+from rashomon.harness.diagnosis.acceptance.entries import are_accepted, describe_accepted
+from rashomon.harness.explore.real.state import RealFinding, SearchState, Version
+from rashomon.harness.explore.real.subject import Subject
+from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.run_result import Damage
+
+_ANOMALY_BY_GUARANTEE = {
+    WRITES_KEPT: LOST_WRITE,
+    DELETES_KEPT: RESURRECTED_KEY,
+    READS_CURRENT: "stale read",
+    REPLICAS_RECOVER: CRASHED,
+}
+
+
+def accepted_damage(state: SearchState, subject: int) -> list[AcceptedDamage]:
+    runs = (run for run in state.runs if run.subject == subject)
+    return [damage for run in runs if run.guarantees for damage in run.guarantees.accepted]
+
+
+def note_accepted(state: SearchState, trial: Trial, outcome: RunOutcome) -> None:
+    for accepted in outcome.guarantees.accepted if outcome.guarantees else ():
+        anomaly = _ANOMALY_BY_GUARANTEE.get(accepted.guarantee, "broken isolation")
+        finding = RealFinding(
+            subject=trial.subject,
+            anomalies=[anomaly],
+            sentence=f"`accept` no longer covers {describe_accepted(accepted)}.",
+            folder=outcome.folder,
+            best=Version(choice=trial.choice),
+            sightings=[Damage(guarantee=accepted.guarantee, anomaly=anomaly, faults=accepted.faults)],
+            behaviors=[accepted.behavior],
+        )
+        kind = trial.subject, accepted.behavior.kind, accepted.behavior.name
+        same = [known for known in state.accepted_findings if kind in _kinds_of(known)]
+        worst = max([*same, finding], key=lambda known: known.behaviors[0].seconds)
+        state.accepted_findings = [*(known for known in state.accepted_findings if known not in same), worst]
+
+
+def _kinds_of(finding: RealFinding) -> list[tuple[int, str, str]]:
+    return [(finding.subject, behavior.kind, behavior.name) for behavior in finding.behaviors]
+
+
+def is_accepted(finding: RealFinding, subject: Subject) -> bool:
+    return are_accepted(subject.cases[0].accept, finding.behaviors)

@@ -1,0 +1,196 @@
+"""Searches an SQL database for violations of its isolation levels, with several generated scenes at a time."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, suppress
+from random import Random
+from typing import Any, cast
+
+from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.history.scenes import SceneReport
+from rashomon.harness.scenes.check import SERIALIZABLE, SNAPSHOT_ISOLATION
+from rashomon.harness.scenes.generation import (
+    DELETE,
+    IGNORED_INSERT,
+    KINDS,
+    Action,
+    Scene,
+    generate_scene,
+)
+from rashomon.harness.scenes.levels import checked_models
+from rashomon.harness.scenes.player import TransactionFailed
+from rashomon.harness.scenes.proof import build_proof, needed_kinds
+from rashomon.harness.scenes.session import COMMIT
+from rashomon.harness.scenes.shrinking import is_steady, shrink
+from rashomon.harness.scenes.stage import LOCK_TIMEOUT, PlayedScene, SceneStage, Venue
+from rashomon.harness.scenes.statements import SceneTable
+from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.sql.client import call
+from rashomon.systems.sql_products import promises_of
+
+REPEATS = 20
+_STAGES = 8
+_SCENES_PER_BATCH = 25
+_MAX_HELD_BACK = 3
+_SHARE_BY_MODEL = {SERIALIZABLE: 3, SNAPSHOT_ISOLATION: 1}
+
+
+def find_venue(cluster: RealCluster) -> Venue | None:
+    """Return where scenes can be played. None unless the cluster's client is one that executes SQL."""
+    system = cast(ExternalSystem, cluster.system)
+    address_by_replica = {replica: cluster.address(replica) for replica in writing_replicas(cluster)}
+    outcome = call(system.client(), next(iter(address_by_replica.values())), "sql_table", "")
+    if outcome.type != "ok":
+        return None
+    venue = Venue(system, address_by_replica, SceneTable(*outcome.result))
+    return venue._replace(
+        has_lock_timeout=venue.table.scheme == "postgresql" and _query(venue, LOCK_TIMEOUT) is not None
+    )
+
+
+def _query(venue: Venue, statement: str) -> Any:
+    """Return the result of a statement, or None if it fails."""
+    with closing(SceneStage(venue, SERIALIZABLE)) as stage, suppress(OSError, TransactionFailed):
+        return stage.query(statement)
+    return None
+
+
+def writing_replicas(cluster: RealCluster) -> Sequence[str]:
+    replicas = cluster.serving_replicas
+    return [replica for replica in replicas if (cluster.status(replica) or {}).get("leader") == replica] or replicas
+
+
+def promised_levels(venue: Venue) -> dict[str, str]:
+    """Return what the manual of the product promises at each level, for a database without a description."""
+
+    def value_of(expression: str) -> str:
+        rows = _query(venue, f"SELECT {expression}")
+        return "" if not rows or rows[0][0] is None else str(rows[0][0])
+
+    return promises_of(venue.table.scheme, value_of, has_several_writers=False)[1]
+
+
+def search_levels(
+    venue: Venue, required_by_level: Mapping[str, str], seconds: float, seed: int, must_end: Callable[[], bool] = bool
+) -> Iterator[SceneReport]:
+    """Share the time between the levels that must be serializable or snapshot isolation, the strongest first."""
+    model_by_level = checked_models(required_by_level)
+    deadline = time.monotonic() + seconds
+    levels = sorted(model_by_level, key=lambda level: -_SHARE_BY_MODEL[model_by_level[level]])
+    shares = [_SHARE_BY_MODEL[model_by_level[level]] for level in levels]
+    for index, level in enumerate(levels):
+        own_seconds = (deadline - time.monotonic()) * shares[index] / sum(shares[index:])
+        yield SceneSearch(venue._replace(level=level), model_by_level[level], seed, must_end).run(own_seconds)
+
+
+class SceneSearch:
+    """The search at one level. After a finding, it continues without the kind of statement that the finding needs."""
+
+    def __init__(self, venue: Venue, model: str, seed: int, must_end: Callable[[], bool] = bool) -> None:
+        self.kinds = [kind for kind in KINDS if model == SERIALIZABLE or kind not in (DELETE, IGNORED_INSERT)]
+        self._venue = venue
+        self._model = model
+        self._random = Random(f"{seed} {venue.level}")
+        self._must_end = must_end
+        self.report = SceneReport(venue.level, model)
+        self._lock = threading.Lock()
+        self._held_back: list[PlayedScene] = []
+
+    def run(self, seconds: float) -> SceneReport:
+        """Play scenes for a time. A finding that is being shrunk and repeated at its end is completed."""
+        began = time.monotonic()
+        with ExitStack() as stack:
+            stages = [stack.enter_context(closing(SceneStage(self._venue, self._model))) for _ in range(_STAGES)]
+            try:
+                self._try_statements(stages[0])
+                stages = [stages[0], *filter(SceneStage.connect, stages[1:])]
+                while self.kinds and (violations := self._find_violations(stages, began + seconds)):
+                    for found in filter(self._is_new, sorted(violations, key=_length)):
+                        self._consider(stages[0], found)
+                    if time.monotonic() > began + seconds or self._must_end():
+                        break
+            except (OSError, TransactionFailed) as error:
+                self.report.error = str(error)
+            if found_earlier := min(filter(self._is_new, self._held_back), key=_length, default=None):
+                self._examine(stages[0], found_earlier)
+        self.report.seconds = round(time.monotonic() - began, 3)
+        return self.report
+
+    def _try_statements(self, stage: SceneStage) -> None:
+        """Leave out the kinds of statement that the database rejects."""
+        stage.connect()  # before the other stages use up the connections
+        scenes = [Scene("", [Action(0, kind, "x", "3"), Action(0, COMMIT)]) for kind in self.kinds]
+        for played in stage.play(scenes):
+            if (outcome := played.performance.outcomes[0]).type != "ok":
+                self.report.unsupported[played.scene.kinds[0]] = outcome.error or ""
+        self.kinds = [kind for kind in self.kinds if kind not in self.report.unsupported]
+
+    def _find_violations(self, stages: list[SceneStage], deadline: float) -> list[PlayedScene]:
+        """Play on all stages until one has a violation, or the time is up."""
+        violations: list[PlayedScene] = []
+        stop = threading.Event()
+
+        def work(stage: SceneStage, random: Random) -> None:
+            try:
+                while not stop.is_set():
+                    scenes = [generate_scene(random, self.kinds) for _ in range(_SCENES_PER_BATCH)]
+                    played = list(stage.play(scenes, deadline))
+                    with self._lock:
+                        self.report.scenes += len(played)
+                        self.report.conclusive += sum(map(_has_two_commits, played))
+                        violations.extend(scene for scene in played if not scene.is_valid)
+                    if violations or time.monotonic() > deadline or self._must_end():
+                        return
+            finally:
+                stop.set()
+
+        with ThreadPoolExecutor(len(stages)) as pool:
+            futures = [pool.submit(work, stage, Random(self._random.random())) for stage in stages]
+            try:
+                errors = [error for future in futures if (error := future.exception())]
+            finally:
+                stop.set()  # after Ctrl-C
+        if errors and not violations:
+            raise errors[0]
+        return violations
+
+    def _consider(self, stage: SceneStage, found: PlayedScene) -> None:
+        """Examine a violation, unless a later scene may show its bug more reliably."""
+        self._held_back.append(found)  # the violation stands, even if the database fails now
+        if len(list(filter(self._is_new, self._held_back))) > _MAX_HELD_BACK or is_steady(found.scene, stage.replay):
+            self._examine(stage, self._held_back.pop())
+
+    def _examine(self, stage: SceneStage, found: PlayedScene) -> None:
+        """Shrink a violation, report it unless its kind is known, and leave that kind out from now on."""
+        shrunk = found
+        with suppress(OSError, TransactionFailed):
+            shrunk = shrink(found, stage.replay, self._must_end)
+        kind = needed_kinds(shrunk.scene)[0]
+        if all(proof.needs[0] != kind for proof in self.report.proofs):
+            self._add_proof(stage, shrunk)
+        # If a kind that is left out has replaced a statement, that statement shows the same bug.
+        self.kinds.remove(kind if kind in self.kinds else found.scene.kinds[0])
+
+    def _is_new(self, found: PlayedScene) -> bool:
+        return {*found.scene.kinds} <= {*self.kinds}
+
+    def _add_proof(self, stage: SceneStage, found: PlayedScene) -> None:
+        repeats: list[PlayedScene] = []
+        with suppress(OSError, TransactionFailed):
+            while len(repeats) < REPEATS and not self._must_end():
+                repeats.append(stage.replay(found.scene))
+        recurrences = [played for played in repeats if not played.is_valid]
+        proof = build_proof([found, *recurrences][-1], self._venue, self._model, len(recurrences), len(repeats))
+        self.report.proofs.append(proof)
+
+
+def _length(found: PlayedScene) -> int:
+    return len(found.scene.actions)
+
+
+def _has_two_commits(played: PlayedScene) -> bool:
+    return sum(transaction.is_certain for transaction in played.observation.transactions) > 1

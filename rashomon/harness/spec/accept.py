@@ -1,0 +1,93 @@
+"""The key `accept` of a description or a campaign. `rashomon.harness.diagnosis.acceptance` applies it."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any, Literal
+
+import yaml
+from pydantic import ConfigDict, Field, model_serializer, model_validator
+
+from rashomon.harness.spec.base import Spec
+from rashomon.harness.yaml_document import validation_error
+
+FilePattern = Annotated[str, Field(pattern=r"^[^/]*[^/.][^/]*$")]
+"""The name of a file, without its directory."""
+_COMPANION_BY_SUBJECT = {
+    "lost_before": "within_seconds",
+    "lost_after": "within_seconds",
+    "stale_seconds": "reason",
+    "failed_start": "file",
+    "isolation": "statements",
+}
+
+
+class AcceptEntry(Spec):
+    """A known behavior, which is listed but does not fail the run. Each finding prints the entry that accepts it."""
+
+    model_config = ConfigDict(strict=True)
+
+    lost_before: Literal["takeover", "power loss", "crash"] | None = Field(
+        default=None, description="Writes and deletes may be lost if they were acknowledged shortly before this event."
+    )
+    lost_after: Literal["takeover"] | None = Field(
+        default=None,
+        description="The old primary may go on serving for a while after a takeover, and lose those writes and deletes.",
+    )
+    within_seconds: float | None = Field(
+        default=None, gt=0, description="The longest time between the acknowledgment and that event."
+    )
+    stale_seconds: float | None = Field(
+        default=None, gt=0, description="A read may miss a change for this long after its acknowledgment."
+    )
+    failed_start: str | None = Field(
+        default=None,
+        min_length=1,
+        description="The root error of a replica that cannot start again, as its finding has it.",
+    )
+    file: FilePattern | None = Field(
+        default=None,
+        description="The name of the file that a power loss has damaged and that this error names. `*` stands for any text.",
+    )
+    isolation: str | None = Field(default=None, min_length=1, description="The SQL level of an isolation anomaly.")
+    statements: list[str] | None = Field(
+        default=None, min_length=1, description="The kinds of statement that this anomaly needs."
+    )
+    reason: str = Field(pattern=r"\S", description="Why the behavior is accepted, such as the number of a ticket.")
+
+    @model_validator(mode="after")
+    def _has_one_subject(self) -> AcceptEntry:
+        keys = self.conditions.keys()
+        subjects = [key for key in keys if key in _COMPANION_BY_SUBJECT]
+        if len(subjects) != 1:
+            names = ", ".join(f"`{key}`" for key in _COMPANION_BY_SUBJECT)
+            raise validation_error(f"an entry has exactly one of {names}: copy it from the finding")
+        (subject,) = subjects
+        companion = _COMPANION_BY_SUBJECT[subject]
+        if other := min(keys - {subject, companion}, default=None):
+            raise validation_error(f"`{other}` has no effect next to `{subject}`: remove it", other)
+        if getattr(self, companion) is None and companion != "file":
+            raise validation_error(f"`{subject}` needs `{companion}`: copy the entry from the finding")
+        return self
+
+    @property
+    def conditions(self) -> dict[str, Any]:
+        """The keys that are set, except `reason`."""
+        return {key: value for key, value in self if value is not None and key != "reason"}
+
+    @model_serializer
+    def _without_unset_keys(self) -> dict[str, Any]:
+        return {**self.conditions, "reason": self.reason}
+
+    def __str__(self) -> str:
+        return _one_line(self.conditions)
+
+
+def accept_line(entries: Iterable[Mapping[str, object]]) -> str:
+    """Return the line of YAML that a finding offers, for a cluster as for a flow."""
+    return f"accept: {_one_line([{**entry, 'reason': 'known bug'} for entry in entries])}"
+
+
+def _one_line(value: object) -> str:
+    return yaml.safe_dump(value, default_flow_style=True, sort_keys=False, allow_unicode=True, width=math.inf).strip()

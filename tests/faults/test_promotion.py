@@ -1,0 +1,138 @@
+"""The choices of the fault `promote`, on a fake cluster whose operator reports a given progress."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from typing import Any
+
+import pytest
+
+from rashomon.faults import promotion, timing
+from rashomon.faults.cluster import ClusterError
+from rashomon.faults.context import FaultContext
+from rashomon.faults.fault import Evidence, RunContext
+from rashomon.faults.scripts import ScriptResult
+from rashomon.harness.fault_catalog import make_fault
+from tests.support.fake_cluster import FakeCluster
+
+
+class OperatedCluster(FakeCluster):
+    """Three replicas, of which n1 is the leader. The cluster is its own operator."""
+
+    ready_seconds = 0.0
+
+    def __init__(self, positions: Sequence[int] | None, promotable: str = "n2 n3", works: bool = True) -> None:
+        super().__init__(3)
+        self.promotions = self
+        self.data_replicas = ["n1", "n2", "n3"]
+        self.unfenced_outsiders: list[str] = []
+        self.primary = "n1"
+        self.steps: list[str] = []
+        self._positions = positions
+        self._promotable = promotable
+        self._works = works
+
+    def status(self, replica: str) -> dict[str, Any] | None:
+        return {"role": "leader" if replica == self.primary else "follower"}
+
+    def can_promote(self, replica: str) -> bool:
+        return replica in self._promotable
+
+    def progress(self, replicas: Sequence[str]) -> dict[str, int] | None:
+        positions = self._positions
+        return {replica: positions[int(replica[1]) - 1] for replica in replicas} if positions else None
+
+    def promote(self, standby: str, old_primary: str) -> ScriptResult:
+        self.steps.append(f"promote {standby} while {old_primary} is {self.state(old_primary)}")
+        self.primary = standby if self._works else self.primary
+        return ScriptResult(0, "no such route")
+
+    def confirm(self, primary: str) -> None:
+        self.steps.append(f"confirm {primary}")
+
+    def stop_settings(self, replica: str) -> tuple[str, float | None]:
+        return "", None
+
+    def stop(self, replica: str, signal: str, timeout_seconds: float) -> None:
+        self.steps.append(f"stop {replica}")
+
+
+@pytest.fixture(autouse=True)
+def _without_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(timing, "sleep", lambda seconds: None)
+    monkeypatch.setattr(promotion, "_CATCH_UP_SECONDS", 0.0)
+
+
+def promote(cluster: OperatedCluster, **options: str) -> Evidence:
+    fault, context = make_fault("promote", options), FaultContext.for_cluster(cluster)
+    return fault.verify(context, fault.inject(context, 1, random.Random(0)))
+
+
+def test_the_standby_with_the_newest_writes_is_promoted_after_the_primary_is_fenced() -> None:
+    cluster = OperatedCluster([9, 5, 7])
+    evidence = promote(cluster)
+    assert cluster.steps == ["promote n3 while n1 is down", "confirm n3"]
+    assert (evidence.effective, evidence.measurements[0]["promoted"]) == (True, "n3")
+
+
+def test_a_standby_is_not_promoted_if_one_without_a_command_is_ahead() -> None:
+    cluster = OperatedCluster([9, 5, 7], promotable="n2")
+    evidence = promote(cluster)
+    assert (evidence.effective, cluster.steps) == (False, [])
+    assert "n3 had newer writes" in evidence.detail
+
+
+@pytest.mark.parametrize("promotable", ["n2 n3", "n3"])
+def test_standbys_that_cannot_be_compared_are_promoted_only_in_a_switchover(promotable: str) -> None:
+    cluster = OperatedCluster(None, promotable)
+    with pytest.raises(ClusterError, match="let the standbys serve reads"):
+        promote(cluster)
+    assert cluster.state("n1") == "up"
+    assert promote(cluster, after="switchover").effective
+
+
+def test_a_single_standby_needs_no_reads() -> None:
+    cluster = OperatedCluster(None)
+    cluster.data_replicas = ["n1", "n2"]
+    assert promote(cluster).effective
+
+
+def test_nothing_is_promoted_while_a_standby_that_may_be_ahead_is_down() -> None:
+    cluster = OperatedCluster([9, 5, 7])
+    cluster.kill("n3")
+    with pytest.raises(ClusterError, match="the standby n3 was down"):
+        promote(cluster)
+
+
+def test_nothing_is_promoted_before_the_standbys_of_the_last_promotion_have_rejoined() -> None:
+    cluster = OperatedCluster([9, 5, 7])
+    cluster.unfenced_outsiders = ["n3"]
+    with pytest.raises(ClusterError, match="n3 has not rejoined"):
+        promote(cluster)
+
+
+def test_a_command_without_an_effect_is_no_promotion() -> None:
+    evidence = promote(OperatedCluster([9, 7, 7], works=False))
+    assert evidence.effective is False
+    assert "n2 did not take over" in evidence.detail
+    assert "no such route" in evidence.detail
+
+
+def test_without_roles_a_new_primary_may_only_be_waiting_for_a_standby() -> None:
+    cluster = OperatedCluster([9, 7, 7], works=False)
+    cluster.leader_role = None
+    assert "n2 acknowledged no write" in (detail := promote(cluster).detail) and "add `leader_role`" in detail
+
+
+def test_a_switchover_needs_a_standby_that_has_caught_up() -> None:
+    cluster = OperatedCluster([9, 5, 9])
+    assert promote(cluster, after="switchover").effective
+    assert cluster.steps[:2] == ["stop n1", "promote n3 while n1 is down"]
+    with pytest.raises(ClusterError, match="called off"):
+        promote(OperatedCluster([9, 5, 7]), after="switchover")
+
+
+def test_a_system_without_the_command_is_told_the_key() -> None:
+    reason = make_fault("promote", {}).unsupported_reason(RunContext("local", ("n1", "n2"), "store", "primary"))
+    assert "add `promote`" in str(reason)

@@ -1,0 +1,131 @@
+"""How a search treats `accept`: in its table, its last lines, its JUnit file, and after the key has changed."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
+from rashomon.harness.explore.real import subject
+from rashomon.harness.explore.real.allowances import needed_allowances
+from rashomon.harness.explore.real.findings import sighting_in
+from rashomon.harness.explore.real.resume import new_state
+from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.state import Learned, RealFinding, Version
+from rashomon.harness.explore.real.subject import make_subjects
+from rashomon.harness.explore.real.trials import Trial
+from rashomon.harness.run_result import RunGuarantees, RunResult
+from tests.harness.explore.test_real_resume import explore  # noqa: F401
+from tests.harness.explore.test_real_search import VALID, can_lose_power  # noqa: F401
+from tests.support.search_runs import POWER_LOSS, STORE, choice_of, damage, violation
+
+pytestmark = pytest.mark.slow
+
+LOSS = Behavior(kind="lost_before", name="takeover", seconds=1.04)
+FINDING = violation(damage("lost write", "crash", behaviors=[LOSS]))
+WRITES = AcceptedDamage(
+    entry="{lost_before: takeover, within_seconds: 1.5}",
+    reason="Known.",
+    guarantee="writes are kept",
+    faults=["crash"],
+    behavior=LOSS,
+    count=41,
+)
+ACCEPTED = replace(VALID, guarantees=RunGuarantees(names=["writes are kept"], accepted=[WRITES]))
+
+
+def accept(seconds, file="mine.yaml"):
+    text = Path(file).read_text().partition("\naccept:")[0]
+    Path(file).write_text(f"{text}\naccept: [{{lost_before: takeover, within_seconds: {seconds}, reason: Known.}}]\n")
+    subject._load.cache_clear()  # a real invocation is a new process
+
+
+def junit_cases():
+    """Return the text of each test case's failure, or None, by its name."""
+    cases = ElementTree.parse("results/plan/junit.xml").iter("testcase")
+    return {case.get("name"): case.findtext("failure") for case in cases}
+
+
+@pytest.mark.parametrize("file", ["mine.yaml", "plan.yaml"])
+def test_the_printed_entry_turns_the_next_invocation_green(explore, file):  # noqa: F811
+    _, document, output = explore(FINDING)
+    assert document["exit_code"] == 1
+    assert "accept: [{lost_before: takeover, within_seconds: 1.5, reason: known bug}]" in output
+    assert "Exit code 1, because mine has a finding" in output and "  new: finding 1, lost write" in output
+    assert "run again: rashomon run" in junit_cases()["explore: mine: Finding 1: lost write"]
+    assert "seen before: finding 1" in explore(FINDING)[2]
+
+    accept(1.5, file)
+    trials, document, output = explore(ACCEPTED, "--runs", "2")
+    assert document["exit_code"] == 0
+    assert {trial.purpose for trial in trials} <= {"shape", "values"}
+    assert "Exit code 0, because mine has no finding." in output
+    assert "  accepted: 82 writes, the oldest 1.04 s before a takeover. Reason: Known." in output
+    cells = {cell["faults"]: cell for cell in document["consistency"][0]["rows"][0]["cells"]}
+    assert cells["crash"]["evidence"][0]["text"] == "accepted: 82 writes"
+    assert "82 writes, the oldest 1.04 s" in (Path(document["directory"]) / "report.html").read_text()
+    assert junit_cases() == {"explore: mine": None, f"explore: mine: Accepted: {WRITES.entry}": None}
+
+
+def test_an_entry_that_is_too_narrow_leaves_the_finding(explore):  # noqa: F811
+    explore(FINDING)
+    accept(1)
+    _, document, output = explore(VALID)
+    assert document["exit_code"] == 1
+    assert "not shown to be fixed yet: earlier finding 1" in output
+    assert "never matched: {lost_before: takeover, within_seconds: 1.0}" in output
+
+
+def test_an_accepted_run_counts_once_its_entry_is_narrowed(explore):  # noqa: F811
+    accept(1.5)
+    assert explore(ACCEPTED)[1]["exit_code"] == 0
+    accept(1)
+    trials, document, _ = explore(VALID)
+    assert ([trial.purpose for trial in trials], document["exit_code"]) == (["recheck"], 1)
+    _, document, output = explore(VALID, "--runs", "5")
+    assert document["exit_code"] == 0
+    assert "no longer seen: earlier finding 1, lost write" in output
+
+
+def test_a_reduction_does_not_end_in_another_kind_of_loss():
+    choice = choice_of(POWER_LOSS)
+    first = damage("lost write", "power loss", behaviors=[replace(LOSS, name="power loss")])
+    finding = RealFinding(
+        subject=0, anomalies=["lost write"], sentence="", folder="", best=Version(choice=choice), sightings=[first]
+    )
+    assert sighting_in(finding, Trial("reduction", 0, choice), violation(first))
+    assert sighting_in(finding, Trial("reduction", 0, choice), FINDING) is None
+
+
+def search_with(**entry):
+    subjects = make_subjects([{"name": "store", "systems": str(STORE), "accept": [{**entry, "reason": "Known."}]}])
+    state = new_state(subjects, 1)
+    state.learned[0] = Learned(has_leader=True)
+    return Search(subjects, state)
+
+
+def test_an_entry_for_takeovers_adds_a_late_one_to_the_opening():
+    def has_late_takeover(search):
+        return any("long after" in trial.words for trial in search.patterns.openings())
+
+    assert has_late_takeover(search_with(lost_before="takeover", within_seconds=1))
+    assert not has_late_takeover(search_with(stale_seconds=1))
+
+
+@pytest.mark.parametrize("file", [{"file": "pid"}, {}], ids=["entry with a file", "entry without"])
+def test_an_accepted_failed_start_is_avoided_once_it_has_occurred_even_next_to_other_clusters(file):
+    search = search_with(failed_start="lock file is empty", **file)
+    trial = Trial("shape", 0, choice_of(POWER_LOSS), "all lose power")
+    case = search.case_of(trial)
+    assert case.synced_files == ([] if file else None)
+    behavior = Behavior(kind="failed_start", name="lock file is empty", parts=["pid"])
+    accepted = [replace(WRITES, guarantee="replicas recover", faults=["power loss"], behavior=behavior)]
+    allowances = needed_allowances(case, RunResult(Path(), accepted=accepted))
+    guarantees = RunGuarantees(accepted=accepted)
+    outcome = replace(VALID, verdict="unknown", set_aside="accepted", guarantees=guarantees, allowances=allowances)
+    search.record(trial, search.confirmations.discount(trial, outcome))
+    (again,) = (trial for trial in search.patterns.openings() if trial.words == "all lose power")
+    assert search.case_of(again).synced_files == ["pid"]
