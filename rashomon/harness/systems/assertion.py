@@ -45,8 +45,8 @@ class Assertion(ServiceCommand):
     )
     output: str | None = Field(
         default=None,
-        description='The standard output that the script must print, such as `"0"`. Whitespace at the beginning and at '
-        "the end is ignored. Without `output`, the exit code decides.",
+        description="The standard output that the script must print, such as `\"0\"`. Surrounding whitespace is "
+        "ignored.",
     )
     retry: bool = Field(
         default=True,

@@ -75,23 +75,20 @@ class Description(DescriptionPart):
     client: str = Field(
         default="",
         pattern=r"^(.+\.py:\w+)?$",
-        description="The Python client class, as `file.py:Class`, with a path relative to the description. The class needs "
-        "`connect(host, timeout)` and one method per operation, such as `read(key)` and `write(key, value)`. Use one of "
-        "`client`, `http`, `command` and `sql`.",
+        description="The Python client class, as `file.py:Class`. The class needs `connect(host, timeout)` and one "
+        "method per operation, such as `read(key)` and `write(key, value)`.",
     )
     http: HttpDescription | None = Field(
         default=None,
-        description="The operations as HTTP requests, for a system with an HTTP or REST API. Use this key instead of `client`.",
+        description="The operations as HTTP requests.",
     )
     command: CommandDescription | None = Field(
         default=None,
-        description="The operations as commands of the system's own client program. Use this key instead of `client`. Not "
-        "allowed with `addresses`.",
+        description="The operations as commands of the system's own client program.",
     )
     sql: SqlDescription | None = Field(
         default=None,
-        description="The login for transactions in the protocol of PostgreSQL or MySQL. Use this key instead of `client`. Not "
-        "allowed with `addresses`.",
+        description="The login for transactions in the protocol of PostgreSQL or MySQL.",
     )
     run: Scripts = Field(
         default="",
@@ -102,19 +99,18 @@ class Description(DescriptionPart):
     )
     kinds: ReplicaKinds = Field(
         default={},
-        description="The kinds of replica by name, such as `broker` and `controller`, each with its own `run`. Use this key "
-        "instead of `run`. A campaign can set their numbers, as in `replicas: {broker: 3, controller: 1}`.",
+        description="The kinds of replica by name, such as `broker` and `controller`, each with its own `run`. A "
+        "campaign can set their numbers, as in `replicas: {broker: 3, controller: 1}`.",
     )
     start: StartLines = Field(
         default=[],
-        description="The commands that start the replicas on ports of `localhost`, and the steps of the set-up, in order. Use "
-        "this key instead of `run`. `rashomon init Procfile` writes it. The commands run in the directory of the description, "
-        "and every file that they change is private to the run.",
+        description="The commands that start the replicas on ports of `localhost`, and the steps of the set-up, in "
+        "order. `rashomon init Procfile` writes it.",
     )
     after_each_start: str = Field(
         default="",
-        description="A step that follows every start of a replica in `start`, such as one that unseals it. It is repeated "
-        "until it succeeds. Its shell has `$ME`, `$START`, and the replica's `ports` as `$PORT`, `$PORT2`, and so on.",
+        description="A step that follows every start of a replica in `start`, such as one that unseals it. `init` "
+        "takes it from the start line `after each start:`.",
     )
     start_together: bool = Field(
         default=False,
@@ -123,19 +119,18 @@ class Description(DescriptionPart):
     )
     failed_restart: FailedRestart | None = Field(
         default=None,
-        description="A restart that failed when `rashomon init` tried it. That failure makes a run `unknown`, and `rashomon "
-        "explore` leaves out the faults that cause it, and ends as `unknown` unless the campaign leaves them out too. Remove "
-        "this key once the replicas return.",
+        description="A restart that failed when `rashomon init` tried it. `rashomon explore` leaves out the faults "
+        "that cause it, and ends as `unknown`. Remove this key once the replicas return.",
     )
     data_paths: list[str] = Field(
         default=[],
-        description="The files and directories in which the commands of `start` keep their data. Every run begins without "
-        "them, even if they exist. A relative path starts at the directory of the description.",
+        description="The files and directories in which the commands of `start` keep their data. Every run begins "
+        "without them, even if they exist.",
     )
     env_file: str = Field(
         default="",
-        description="A file with lines of the form `NAME=value`, such as `.env`, whose variables the commands of `start` get. "
-        "It is read at every start, and never copied. A relative path starts at the directory of the description.",
+        description="A file with lines of the form `NAME=value`, such as `.env`, whose variables the commands of "
+        "`start` get. It is read at every start, and never copied.",
     )
     passwords: dict[str, Annotated[str, Field(pattern=r".:\d+:\d+$")]] = Field(
         default={},
@@ -148,62 +143,59 @@ class Description(DescriptionPart):
     )
     addresses: list[str] = Field(
         default=[],
-        description="The addresses of an existing cluster that is already running, as `host:port`, or `host` for all ports "
-        "of a machine. Use this key instead of `run`. The client reaches the replicas as `n1`, `n2`, and so on. Rashomon "
-        "never stops these replicas, and faults affect only the links between clients and replicas. Each run uses new keys "
-        "that start with `rashomon-`, and does not delete them.",
+        description="The addresses of an existing cluster that is already running, as `host:port`, or `host` for all "
+        "ports of a machine. The client reaches the replicas as `n1`, `n2`, and so on. Rashomon never stops these "
+        "replicas, and faults affect only the links between clients and replicas. Each run uses new keys that start "
+        "with `rashomon-`, and does not delete them.",
     )
     compose: str = Field(
         default="",
-        description="A Docker Compose file that runs the replicas in containers, with a path relative to the description. Use "
-        "this key instead of `run`, together with `replicas`. All services are started, with new containers, networks and "
-        "volumes that are removed at the end. Needs a local Docker engine and Docker Compose.",
+        description="A Docker Compose file that runs the replicas in containers. All services are started, with new "
+        "containers, networks and volumes that are removed at the end. Needs a local Docker engine and Docker "
+        "Compose.",
     )
     replicas: list[str] = Field(
         default=[],
-        description="The services in the `compose` file that clients talk to. Their instances are the replicas `n1`, `n2`, "
-        "and so on, in this order. Required with `compose`, and not allowed without it.",
+        description="The services in the `compose` file that clients talk to. Their instances are the replicas `n1`, "
+        "`n2`, and so on, in this order. Required with `compose`.",
     )
     outside_hosts: list[str] = Field(
         default=[],
-        description="The hosts outside a `compose` project whose data a test may change, as `host` or `host:port`, with `*` as "
-        "a wildcard. Without an entry, connections to this machine and to outside databases, caches and brokers are blocked. "
-        "`localhost` allows `network_mode: host`, a path allows that mount or disk, `/dev` allows `privileged`, and "
-        "`image:NAME:TAG` allows a build to replace that image.",
+        description="The hosts outside a `compose` project whose data a test may change, as `host` or `host:port`, "
+        "with `*` as a wildcard. Other entries allow mounts, devices and builds that could change your machine.",
     )
     setup: str = Field(
         default="",
-        description="A shell script that runs once before all replicas, as the `user` of `n1`, in the empty directory "
-        "`$SHARED`. Use it to create certificates or a data template. With `compose`, it runs on this machine, and the "
-        "file can mount `${SHARED}`. Not allowed with `addresses`.",
+        description="A shell script that runs once before all replicas, as the `user` of `n1`, in the empty "
+        "directory `$SHARED`. Use it to create certificates or a data template.",
     )
     prepare: str = Field(
         default="",
-        description="A shell script that initializes a replica's empty directory before `run`, at the first start and after "
-        "a wipe. Use it to create configuration files or an empty database. The workload starts after it has ended on every "
-        "replica. In a simulated power loss, its files count as synced. Allowed only with `run`.",
+        description="A shell script that initializes a replica's empty directory before `run`, at the first start "
+        "and after a wipe. Use it to create configuration files or an empty database. In a simulated power loss, its "
+        "files count as synced. Allowed only with `run`.",
     )
     assemble: str = Field(
         default="",
-        description="A shell script that forms (bootstraps) the cluster after all replicas have started. It is retried until "
-        "it succeeds. It runs in the network of `n1`, as the current user instead of `user`, in the parent directory of the "
-        "replicas' directories. With `compose`, it runs in the first replica's container. Not allowed with `addresses`.",
+        description="A shell script that forms (bootstraps) the cluster after all replicas have started. It is "
+        "retried until it succeeds. It runs in the network of `n1`, as the current user instead of `user`, in the "
+        "parent directory of the replicas' directories.",
     )
     ready: str = Field(
         default="",
-        description="A shell script that succeeds if the cluster is whole. It runs like `assemble`: before the clients start, "
-        "during a rolling restart, and before the final reads. Not allowed with `addresses`.",
+        description="A shell script that succeeds if the cluster is whole. It runs like `assemble`: before the "
+        "clients start, during a rolling restart, and before the final reads.",
     )
     recover: str = Field(
         default="",
-        description="A shell script for the operator's step after an outage, such as rejoining a member. It runs like "
-        "`assemble`, whenever the last active fault has been healed. Not allowed with `addresses`.",
+        description="A shell script for the operator's step after an outage, such as rejoining a member. It runs "
+        "like `assemble`, whenever the last active fault has been healed.",
     )
     promote: str | dict[ReplicaName, str] = Field(
         default="",
-        description="The operator's shell command that makes a replica the primary, or a command for each replica that may be "
-        "promoted, as in `{n2: pg_ctl promote -D data/2}`. It runs in that replica's directory or container. With `start`, it "
-        "runs like a step, with `$ME` and `$PORT`. The fault `promote` needs this key. Not allowed with `addresses`.",
+        description="The operator's shell command that makes a replica the primary, or a command for each replica "
+        "that may be promoted, as in `{n2: pg_ctl promote -D data/2}`. It runs in that replica's directory or "
+        "container. With `start`, it runs like a step, with `$ME` and `$PORT`. The fault `promote` needs this key.",
     )
     rejoin: str | dict[ReplicaName, str] = Field(
         default="",
@@ -212,14 +204,12 @@ class Description(DescriptionPart):
     )
     assertions: dict[str, Assertion] = Field(
         default={},
-        description="Commands by name that must succeed or print a certain output after the recovery. Each is repeated "
-        "until it does, or until `recovery_seconds` end. Not allowed with `addresses`.",
+        description="Commands by name that must succeed or print a certain output after the recovery.",
     )
     maintenance: dict[str, MaintenanceTask] = Field(
         default={},
-        description="Requests or commands by name that must not change the data, such as a snapshot, a compaction or a "
-        "transfer of leadership. `rashomon explore` overlaps them with faults, and so does a campaign with "
-        "`maintenance: true`. A task that fails is no finding. Not allowed with `addresses`.",
+        description="Requests or commands by name that must not change the data, such as a snapshot, a compaction or "
+        "a transfer of leadership. A task that fails is no finding.",
     )
     record_name: str = Field(
         default="record",
@@ -238,23 +228,20 @@ class Description(DescriptionPart):
     )
     user: str = Field(
         default="",
-        description="The user account that runs the programs, for servers that do not run as root, such as `postgres`. This "
-        "does not need root privileges. The programs see their directory as `/mnt`, which is also their `$HOME`. It "
-        "applies to all `kinds` that do not set `user`, and must be able to read their programs. Not allowed with "
-        "`compose` or `addresses`.",
+        description="The user account that runs the programs, for servers that do not run as root, such as "
+        "`postgres`. This does not need root privileges. The account must be able to read the programs, which see "
+        "their directory as `/mnt` and `$HOME`. Not allowed with `compose`.",
     )
     python: str = Field(
         default="",
-        description="The Python interpreter that runs the client class and has its libraries installed, such as the "
-        "interpreter of a virtual environment. A relative path starts at the directory of the description, as does "
-        "`$HERE`. Scripts get it as `$PYTHON`. The default is the interpreter that runs Rashomon.",
+        description="The Python interpreter that runs the client class, such as that of a virtual environment. The "
+        "default is the interpreter that runs Rashomon.",
     )
     leader_role: str | bool | list[str | int] | None = Field(
         default=None,
-        description="The value that the client's `role` method or HTTP operation returns for the leader (primary), such as "
-        "`leader` or `true`. If `role` returns the leader's name, write `$ME`, or list the replicas' own names in order. "
-        "With this key, faults can use the target `leader`, and `clients: {mode: leader}` sends all operations to the leader. "
-        "If a sharded system has several leaders, faults target one of them. By default, no replica is treated as the leader.",
+        description="The value that the client's `role` method or HTTP operation returns for the leader (primary), "
+        "such as `leader` or `true`. If `role` returns the leader's name, write `$ME`, or list the replicas' own "
+        "names in order. The fault target `leader` and the client mode `leader` use this key.",
     )
     role_port: Ports | None = Field(
         default=None,
@@ -319,14 +306,13 @@ class Description(DescriptionPart):
         default=30.0,
         gt=0,
         le=3600,
-        description="The startup timeout: how many seconds the system may take to become ready. Compose services get 120 "
-        "by default. The limit is twice as long in runs with a simulated power loss, because their writes are then "
-        "intercepted.",
+        description="How long the system may take to become ready. Compose services get 120 by default. The limit is "
+        "twice as long in runs with a simulated power loss.",
     )
     measured: Measured | None = Field(
         default=None,
-        description="The times of a start, a restart and a failover, from which `rashomon explore` derives its waits. "
-        "`rashomon init` writes this key. Without it, a search begins by measuring them.",
+        description="The times from which `rashomon explore` derives its waits. `rashomon init` writes this key. "
+        "Without it, a search begins by measuring them.",
     )
 
     @property

@@ -16,8 +16,8 @@ class MaintenanceTask(DescriptionPart):
 
     run: str | list[str] = Field(
         default="",
-        description="A shell script, or a program and its arguments as a list. It runs in the directory and the network of a "
-        "replica, or in its container, and succeeds if it exits with 0.",
+        description="A shell script, or a program and its arguments as a list. It runs like an assertion, and "
+        "succeeds if it exits with 0.",
     )
     service: str = Field(
         default="", description="The service or replica in which `run` is executed. The default is a random replica."

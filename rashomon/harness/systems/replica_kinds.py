@@ -50,8 +50,8 @@ class ReplicaKind(DescriptionPart):
     prepare: str = Field(default="", description="Replaces the top-level `prepare` for replicas of this kind.")
     user: str = Field(
         default="",
-        description="Replaces the top-level `user` for replicas of this kind. Set it here if only a database needs its own "
-        "account, such as `postgres`, which may not be allowed to run your other programs.",
+        description="Replaces the top-level `user` for replicas of this kind. Use it if only a database needs its "
+        "own account.",
     )
     replicas: int = Field(
         default=1,

@@ -205,8 +205,8 @@ class CommandDescription(DescriptionPart):
         default=0.02,
         gt=0,
         le=60,
-        description="The CPU time of one start of the program. The default number of clients, their rate and their timeout "
-        "follow from it, so that the commands leave about half of the machine to the replicas.",
+        description="The CPU time of one start of the program. The default number of clients, their rate and their "
+        "timeout follow from it.",
     )
     learned: bool = Field(default=False, description="As in [`http`](#http).")
     keys: Literal["any", "alphanumeric", "numbers", "base64"] = Field(

@@ -56,8 +56,8 @@ class HttpDescription(DescriptionPart):
     )
     tls: bool = Field(
         default=False,
-        description="Whether the port serves HTTPS. Certificates are verified only with `addresses`. A `Host` in "
-        "`headers` is also the server name of the handshake, and of the certificate.",
+        description="Whether the port serves HTTPS. A `Host` in `headers` is also the server name of the handshake, "
+        "and of the certificate.",
     )
     operations: dict[str, HttpOperation] = Field(
         default={},
@@ -76,12 +76,11 @@ class HttpDescription(DescriptionPart):
         "send cookies only if there is a `login`.",
     )
     flows: dict[str, Flow] = Field(
-        default={}, description="Groups of requests that are searched for races, by name. See [`flows`](#flows)."
+        default={}, description="[Groups of requests](#flows) that are searched for races, by name."
     )
     recording: RecordingSettings | None = Field(
         default=None,
-        description="HAR files whose requests are searched for races, such as `[ann.har, bob.har]`. See "
-        "[`recording`](#recording).",
+        description="[HAR files](#recording) whose requests are searched for races, such as `[ann.har, bob.har]`.",
     )
     refused: list[RefusedResponse] = Field(
         default=[],
@@ -103,13 +102,12 @@ class HttpDescription(DescriptionPart):
     )
     values: Literal["json", "strings", "base64"] = Field(
         default="json",
-        description='With `strings`, operations send the value 5 as `"5"`, and the result `"5"` counts as 5. Use it for a '
-        "store that accepts or returns only strings. `base64` also encodes the strings that are sent.",
+        description="With `strings`, operations send the value 5 as `\"5\"`, and the result `\"5\"` counts as 5. "
+        "`base64` also encodes the strings that are sent.",
     )
     not_done: list[int] = Field(
         default=[],
-        description="HTTP status codes which guarantee that the operation had no effect, such as `[409]`. The operation is "
-        "then recorded as failed instead of having an unknown outcome.",
+        description="HTTP status codes which guarantee that the operation had no effect, such as `[409]`.",
     )
     headers: Headers = Field(
         default={},

@@ -56,17 +56,17 @@ class HttpOperation(HttpRequest):
 
     result: str | None = Field(
         default=None,
-        description="The location of the operation's result in the JSON response, as a dotted path such as `data.value`. "
-        "A number selects an element of an array, and `*` every element, so `orders.*.item` is the array of the orders' items. "
-        'An empty string (`""`) selects the whole response, and `{key}` a field that is named after the key. '
-        "By default, the operation has no result. An operation that "
-        "returns a value, such as `read`, needs `result`. For `cas` and `contains`, `results` is enough.",
+        description="The location of the operation's result in the JSON response, as a dotted path such as "
+        "`data.value`. A number selects an element of an array, and `*` every element, so `orders.*.item` is the "
+        "array of the orders' items. An empty string (`\"\"`) selects the whole response, and `{key}` a field that is "
+        "named after the key. An operation that returns a value needs this key, but for `cas` and `contains`, "
+        "`results` is enough.",
     )
     results: dict[int, Any] = Field(
         default={},
         description="Maps HTTP status codes to fixed results. With `{404: null}`, a missing key reads as null. With "
-        "`{200: true, 412: false}`, the status says whether a `cas` succeeded. A response with a listed status counts as "
-        "a successful operation, and its body is ignored.",
+        "`{200: true, 412: false}`, the status says whether a `cas` succeeded. The body of such a response is "
+        "ignored.",
     )
     result_text: str = Field(
         default="",

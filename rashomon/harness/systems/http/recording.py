@@ -19,7 +19,7 @@ class RecordingSettings(FlowSettings):
     """HAR files whose requests are searched for races. A file name or a list of them is short for `files`."""
 
     files: Annotated[list[FilePath], BeforeValidator(_as_list)] = Field(
-        min_length=1, description="The HAR files, relative to the description. Their requests are merged by time."
+        min_length=1, description="The HAR files. Their requests are merged by time."
     )
     origins: Annotated[list[str], BeforeValidator(_as_list)] = Field(
         default=[],

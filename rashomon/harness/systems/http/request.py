@@ -64,7 +64,7 @@ def media_type_of(filename: str) -> str:
 class Upload(DescriptionPart):
     """A file of a multipart form. A string is short for `path`."""
 
-    path: FilePath | None = Field(default=None, description="The file to send, relative to the description.")
+    path: FilePath | None = Field(default=None, description="The file to send.")
     content: str | None = Field(default=None, description="Text to send instead of a file. It can have placeholders.")
     filename: str | None = Field(
         default=None,
@@ -132,7 +132,7 @@ class HttpRequest(DescriptionPart):
         description="The [files](#files) of a multipart form, by field, such as `{photo: cat.png}`. A list repeats its field.",
     )
     body_file: FilePath | None = Field(
-        default=None, description="A file that is sent as the whole body. Its path is relative to the description."
+        default=None, description="A file that is sent as the whole body."
     )
     headers: Headers = Field(
         default={},

@@ -49,18 +49,17 @@ class StartLine(DescriptionPart):
     run: str = Field(pattern=r"\S", description="The command, which `bash` runs in the directory of the description.")
     ports: list[Annotated[int, Field(ge=1, le=65535)]] = Field(
         default=[],
-        description="The TCP and UDP ports of `localhost` on which the replica listens. No other replica can use them. The "
-        "next line starts when all are open, or half of `ready_seconds` after the first one.",
+        description="The TCP and UDP ports of `localhost` on which the replica listens. No other replica can use "
+        "them. The next line starts when all are open, or half of `ready_seconds` after the first port has opened.",
     )
     late_ports: list[int] = Field(
         default=[],
-        description="Those of `ports` that may open only after later lines, for example once the cluster has formed. The "
-        "clients wait for them, but the next line does not.",
+        description="Those of `ports` that may open only after later lines, for example once the cluster has formed.",
     )
     restart: str = Field(
         default="",
-        description="For a replica, the command of every start but the first, for example without an option that founds the "
-        "cluster. The shell variable `$START` is 2 at the first restart.",
+        description="For a replica, the command of every start but the first, for example without an option that "
+        "founds the cluster.",
     )
     shared_ports: list[Annotated[int, Field(ge=1, le=65535)]] = Field(
         default=[],
