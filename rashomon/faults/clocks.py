@@ -26,20 +26,19 @@ class ClockOptions(TargetOptions):
         default=5.0,
         ge=-3_600,
         le=3_600,
-        description="the clock skew in seconds: the clock jumps ahead by this much. If the value is negative, the "
-        "wall clock of an external system jumps back, and any other clock stalls for this long",
+        description="how far the clock jumps ahead, or back if the value is negative",
     )
     rate: float = Field(
         default=1.0,
         ge=0.05,
         le=20,
-        description="the clock drift, as the clock's speed relative to true time: 2 is twice as fast, 0.5 is half "
-        "as fast, and 1 means no drift. The clocks of an external system cannot drift",
+        description="the clock drift, as the clock's speed relative to true time: 2 is twice as fast. The clocks of an "
+        "external system cannot drift",
     )
     monotonic: bool = Field(
         default=False,
-        description="whether the monotonic clock of an external system jumps ahead too, so that its timeouts expire "
-        "early. That clock stays ahead after healing. The timers of other systems always follow the fault",
+        description="whether the monotonic clock of an external system jumps ahead too, so that its timeouts expire early. "
+        "That clock stays ahead after healing.",
     )
 
     @model_validator(mode="after")
@@ -66,9 +65,9 @@ class Clock(Fault):
     The fault is verified by reading the replica's clock. This works only if the expected skew is large enough to
     measure. If the fault changes only the clock's rate, the skew needs some time to grow that large.
 
-    In an external system whose description has `run`, the wall clock of all the replica's processes jumps forward or
-    backward, and jumps back to true time when the fault is healed. The skew survives a restart. The evidence is the
-    time that the processes themselves read. This needs Linux on x86-64.
+    In an external system, the wall clock of all the replica's processes jumps forward or backward, and jumps back to
+    true time when the fault is healed. The skew survives a restart. The evidence is the time that the processes
+    themselves read. This needs Linux on x86-64.
     """
 
     name = "clock"

@@ -72,7 +72,7 @@ class CorruptOptions(TargetOptions):
 
 class Corrupt(Fault):
     """Kills a replica, and flips bits in one of its files or truncates the file. The replica restarts with the damaged
-    file when the fault is healed. Needs a local cluster, or servers in virtual time.
+    file when the fault is healed.
 
     A replica that detects the damage and exits is correct, and is left out or wiped. Serving wrong data is a violation.
     Lost writes, stalls and crashes of other replicas are treated as after `wipe`.

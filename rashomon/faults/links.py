@@ -216,7 +216,7 @@ class SlowOptions(LinkFaultOptions):
         ge=1_000,
         le=1_000_000_000,
         multiple_of=1_000,
-        description="the bandwidth limit of each link, in bytes per second; must be a multiple of 1000",
+        description="the bandwidth limit of each link; must be a multiple of 1000",
     )
 
 

@@ -48,7 +48,7 @@ class MessageFaultOptions(LinkFaultOptions):
         default=0.2,
         ge=0.01,
         le=1,
-        description="the probability that each message (or packet) is affected, from 0.01 to 1",
+        description="the probability that each message (or packet) is affected",
     )
 
 

@@ -94,8 +94,8 @@ class ProcessFault(Fault):
 class KillOptions(TargetOptions):
     power: bool = Field(
         default=False,
-        description="whether to emulate a power loss, so that the replica also loses file writes that it has not "
-        "synced (fsync); needs a local or simulated cluster",
+        description="whether to emulate a power loss, so that the replica also loses file writes that it has not synced "
+        "(fsync)",
     )
     partial_writes: StateChoice = Field(
         default="none",

@@ -113,8 +113,8 @@ class ScriptFault(Fault):
     description's `run` script. With `compose`, they run in the target's container. A target may exit during the fault,
     and is then restarted after `heal`.
 
-    The fault is verified by `verify`, whose output becomes the evidence. After `heal`, `verify` must exit with 1. If
-    `inject` or `heal` fails or times out, the run fails without a verdict on the system.
+    The output of `verify` becomes the evidence. After `heal`, `verify` must exit with 1. If `inject` or `heal` fails or
+    times out, the run fails without a verdict on the system.
     """
 
     name = "script"

@@ -232,7 +232,7 @@ class RunResult:
     verdict: Verdict = "unknown"
     """The verdict of the run: `valid`, `violation` or `unknown`."""
     as_expected: bool = False
-    """Whether the case passes: the verdict and the anomalies match the campaign's `expect`. Every output shows this value.
+    """Whether the case passes: the verdict and the anomalies match the campaign's `expect`.
 
     Always false if the run failed or was interrupted, or if its client failed its check and it has no violation.
     """
@@ -247,9 +247,8 @@ class RunResult:
     silent_replicas: list[str] = field(default_factory=list)
     """The replicas that served no operation after all faults were healed. See `require.all_replicas_recover`."""
     failover_seconds: float | None = None
-    """The longest time from a fault taking effect to the return of the first successful write that was called after that.
-
-    It is a lower bound if no such write succeeded, and None if no write was sent after a fault.
+    """The longest failover time, as `require` measures it. It is a lower bound if no write succeeded after a fault, and
+    None if no write was sent.
     """
     failover: str | None = None
     """The longest failover time with its fault, such as `1.140 s after kill #1 of n2 (leader)`.
@@ -338,14 +337,14 @@ class RunResult:
     unmet: str | None = None
     """The name of the condition for `valid` that the run does not meet, if that is the reason for its verdict."""
     guarantees: RunGuarantees | None = None
-    """Which guarantees held under which faults. None for scenarios, flows, interactive runs and earlier versions."""
+    """Which guarantees held under which faults. None for scenarios, flows and interactive runs."""
     headline_detail: str = ""
     """The part of `headline` that says more than the name of the anomaly, usually its cause. It can be empty."""
     missed_stale_reads: bool = False
     """Whether faults offered a chance to see a stale read, and no client took it."""
     counts: RunCounts | None = None
-    """The successful operations by role and kind, before, during and after each fault. None for scenarios, flows,
-    interactive runs and earlier versions.
+    """The successful operations by role and kind, before, during and after each fault. None for scenarios, flows and
+    interactive runs.
     """
     accepted: list[AcceptedDamage] = field(default_factory=list)
     """What the entries of `accept` have matched. It does not affect the verdict."""

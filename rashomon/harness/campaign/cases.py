@@ -95,30 +95,28 @@ class CampaignEntry(BaseModel):
         Field(
             default_factory=list,
             validate_default=True,
-            description="The systems to test (required). Each item is the name of a built-in protocol or system, the path of a "
-            "system description, `package.module:Class`, `maelstrom` for a program, a database URL, "
-            "or `$NAME` for a URL in an environment variable. An "
-            "item can have options and seeded bugs, as in `primary-backup: {replication: async, bugs: [NAME]}`. Every "
-            "combination of `systems`, `workloads`, `faults` and `seeds` is a case.",
+            description="The systems to test (required). Each item is the name of a built-in protocol or system, the path "
+            "of a system description, `package.module:Class`, `maelstrom` for a program, a database URL, or `$NAME` for a "
+            "URL in an environment variable. An item can have options and seeded bugs, as in `primary-backup: "
+            "{replication: async, bugs: [NAME]}`.",
         )
     )
     workloads: Annotated[list[Annotated[Named, PlainValidator(parse_workload)]], BeforeValidator(parse_axis)] = Field(
         default=[],
-        description="The workloads to run. Each item is a name, or a name with options, as in `register: {processes_per_key: "
-        "3}`. The default is `register`, or the first workload of `machine` if that is set. If an external system's client "
-        "does not support that workload, the default is the workload that best fits the client's methods.",
+        description="The workloads to run. Each item is a name, or a name with options, as in `register: "
+        "{processes_per_key: 3}`. The default is `register`, or the first workload of `machine` if that is set. If a "
+        "client does not support that workload, the default follows from the client's methods.",
     )
     faults: Annotated[list[Annotated[NemesisSpec, PlainValidator(parse_nemesis)]], BeforeValidator(parse_axis)] = Field(
         default=[NemesisSpec()],
-        description="The faults to inject. Each item is a separate case: `none` (the default), a fault such as "
-        "`partition`, a fault with options such as `kill: {target: leader, every_seconds: 5}`, a named list of "
-        "overlapping faults such as `everything: [partition, kill]`, or a named random mix such as `random: {mix: "
-        "[partition, kill]}`.",
+        description="The faults to inject. Each item is `none` (the default), a fault such as `partition`, a fault with "
+        "options such as `kill: {target: leader, every_seconds: 5}`, a named list of overlapping faults such as "
+        "`everything: [partition, kill]`, or a named random mix such as `random: {mix: [partition, kill]}`.",
     )
     seeds: Annotated[list[Annotated[int, PlainValidator(parse_seed)]], BeforeValidator(parse_axis)] = Field(
         default=[1],
-        description="The random seeds, as integers of 0 or more. Each seed is a separate case, and determines the operations "
-        "and the faults with their times and targets.",
+        description="The random seeds, as integers of 0 or more. A seed determines the operations and the faults with "
+        "their times and targets.",
     )
     expect: Annotated[Expectation, PlainValidator(parse_expectation)] = Expectation()
     accept: list[AcceptEntry] = []

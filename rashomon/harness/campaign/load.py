@@ -106,9 +106,8 @@ class _File(BaseModel):
     description: str = Field(default="", description="A sentence that tells readers what the campaign tests.")
     cases: list[dict[str, Any]] = Field(
         default=[],
-        description="A list of entries, each of which is a separate matrix of cases. An entry can have any campaign key except "
-        "`name`, `description` and `cases`, and inherits missing keys from the top level. Keys are inherited as a whole: an "
-        "entry's `clients` replaces the top-level `clients` and is not merged with it.",
+        description="A list of entries, each of which is a separate matrix of cases. An entry inherits missing keys from "
+        "the top level. Its own keys, such as `clients`, replace those of the top level, and are not merged with them.",
     )
 
 

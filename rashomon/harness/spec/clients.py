@@ -21,8 +21,8 @@ class ClientsSpec(ExtensibleSpec):
         default=10,
         ge=1,
         le=200,
-        description="The number of concurrent clients, at most 200. Each client has one pending operation at a time. The "
-        "default is raised if a replica would otherwise lack a writer or a reader.",
+        description="The number of concurrent clients. Each client has one pending operation at a time. The default is "
+        "raised if a replica would otherwise lack a writer or a reader.",
     )
     rate_per_second: float = Field(
         default=0.0,
@@ -56,9 +56,9 @@ class ClientsSpec(ExtensibleSpec):
     )
     bursts_at: tuple[Annotated[float, Field(ge=0)], ...] = Field(
         default=(),
-        description="The times of request bursts, in seconds after the clients start, such as `[3, 9]`. At each time, two "
-        "thirds of the clients send three seconds' worth of operations within half a second, to the replica that they are "
-        "using. This loads a leader that has just been partitioned. Requires `rate_per_second`.",
+        description="The times of request bursts, in seconds, such as `[3, 9]`. At each time, two thirds of the clients "
+        "send three seconds' worth of operations within half a second, to the replica that they are using. This loads a "
+        "leader that has just been partitioned. Requires `rate_per_second`.",
     )
     spread: float = Field(
         default=1.0,
@@ -75,8 +75,8 @@ class ClientsSpec(ExtensibleSpec):
     dedicated_readers: bool = Field(
         default=False,
         description="Whether one client for each replica only reads, always the key that was last changed through another "
-        "replica. This finds stale reads while the writers are blocked. Each replica keeps a writer, so it takes two clients "
-        "per replica. It needs a workload with final reads, and checkers that reject stale reads.",
+        "replica. This finds stale reads while the writers are blocked. It needs two clients per replica, a workload with "
+        "final reads, and checkers that reject stale reads.",
     )
     after_first_fault: bool = Field(
         default=False,

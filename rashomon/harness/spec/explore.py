@@ -40,8 +40,7 @@ class ExploreSpec(ExtensibleSpec):
     )
     bursts: bool = Field(
         default=True,
-        description="Whether some runs send a burst of operations to a leader that has just been partitioned. Such runs use "
-        "more clients than usual.",
+        description="Whether some runs send a burst of operations to a leader that has just been partitioned.",
     )
     triggers: (
         dict[
@@ -72,8 +71,8 @@ class ExploreSpec(ExtensibleSpec):
     )
     leader_events: list[Annotated[str, Field(pattern=r"^(send|deliver) .{1,80}$")]] = Field(
         default_factory=list,
-        description="For a program, the events that occur only on its leader, such as `[send append_entries]`. Most runs "
-        "use them to cut off one leader after another. By default, they are learned in a trial run.",
+        description="For a program, the events that occur only on its leader, such as `[send append_entries]`. The search "
+        "uses them to cut off the leader. By default, they are learned in a trial run.",
     )
     acknowledgments: list[Annotated[str, Field(min_length=1, max_length=80)]] = Field(
         default_factory=list,

@@ -22,14 +22,13 @@ class FaultChoice(Spec):
     for_seconds: float = Field(
         default=3.0,
         gt=0,
-        description="How long the fault lasts, in seconds from injection to healing. If written next to a `mix`, it applies "
-        "to every fault in the mix that does not set its own duration.",
+        description="The time from injection to healing. Next to a `mix`, it is the default for all faults of the mix.",
     )
     weight: float = Field(
         default=1.0,
         gt=0,
         le=1e6,
-        description="How often this fault is chosen from a `mix`, relative to the weights of the other faults in the mix.",
+        description="How often this fault is chosen from a `mix`, relative to the other faults.",
     )
 
     @property
@@ -57,13 +56,13 @@ class FaultStream(Spec):
     first_seconds: float = Field(
         default=2.0,
         ge=0,
-        description="The time of the first injection, in seconds after the clients start. By default, the faults of a list "
-        "such as `everything: [partition, kill]` are staggered over their interval. With a `trigger` that watches a log or "
-        "file, events before this time are ignored, and the default is 0.",
+        description="The time of the first injection. By default, the faults of a list such as `everything: [partition, "
+        "kill]` are staggered over their interval. With a `trigger` that watches a log or file, events before this time "
+        "are ignored, and the default is 0.",
     )
     at_seconds: list[Annotated[float, Field(ge=0)]] | None = Field(
         default=None,
-        description="A list of fixed injection times, in seconds after the clients start. Replaces `every_seconds`.",
+        description="A list of fixed injection times. Replaces `every_seconds`.",
     )
     trigger: Trigger | None = Field(
         default=None,

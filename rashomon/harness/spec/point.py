@@ -138,8 +138,8 @@ class PointSpec(BaseModel):
     statement: str = Field(
         min_length=1,
         max_length=200,
-        description="What the scenario demonstrates, in one sentence. It becomes the headline of a valid run that meets all "
-        "conditions, and in which all faults take effect and all operations have their expected outcomes.",
+        description="What the scenario demonstrates, in one sentence. It becomes the headline of a valid run that goes as "
+        "planned and meets the conditions below.",
     )
     events: list[RequiredEvent] = Field(
         default_factory=list, max_length=50, description="The events that must occur, in this order."

@@ -119,11 +119,11 @@ class RequireSpec(OperationLimits):
     )
     reads: OperationLimits = Field(
         default=OperationLimits(),
-        description="Limits for reads alone, such as `{p95_ms: 20}`. It takes the four numeric limits above.",
+        description="Limits for reads alone, such as `{p95_ms: 20}`.",
     )
     writes: OperationLimits = Field(
         default=OperationLimits(),
-        description="Limits for writes alone, such as `{outage_seconds: 5}`. It takes the four numeric limits above.",
+        description="Limits for writes alone, such as `{outage_seconds: 5}`.",
     )
     msgs_per_op: float | None = Field(
         default=None,

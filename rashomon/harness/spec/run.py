@@ -79,8 +79,8 @@ class ChecksSpec(ExtensibleSpec):
 
     checkers: list[str] = Field(
         default_factory=list,
-        description="The checkers to run; `rashomon list checkers` shows their names. The default is the workload's checkers, "
-        "plus `invariants` for a simulated protocol. `liveness` always runs, and so does `client` for an external system.",
+        description="The checkers to run. The default is the workload's checkers, plus `invariants` for a simulated "
+        "protocol. `liveness` always runs, and so does `client` for an external system.",
     )
     assertions: list[str] | None = Field(
         default=None,
@@ -94,18 +94,18 @@ class ChecksSpec(ExtensibleSpec):
     memory_limit_mb: int = Field(
         default=1024,
         ge=16,
-        description="The memory limit of each checker, in megabytes. A check that needs more memory is `unknown`.",
+        description="The memory limit of each checker. A check that needs more memory is `unknown`.",
     )
     staleness_limit_ms: float | None = Field(
         default=None,
         ge=0,
-        description="The staleness bound for the `staleness` checker, in milliseconds. A read that is staler than this is a "
-        "violation. By default there is no bound.",
+        description="The staleness bound for the `staleness` checker, in milliseconds. A read that is staler than this is "
+        "a violation.",
     )
     options: dict[str, dict[str, Any]] = Field(
         default_factory=dict,
-        description="Options for individual checkers, keyed by checker name. For example, `{isolation: {level: serializable}}` "
-        "sets the isolation level that transactions must satisfy. That level defaults to the level at which the system runs.",
+        description="Options for individual checkers, keyed by checker name. For example, `{isolation: {level: "
+        "serializable}}` sets the isolation level that transactions must satisfy.",
     )
 
 
@@ -179,11 +179,10 @@ class RunSpec(ExtensibleSpec):
         default=5,
         ge=1,
         le=MAX_PROGRAM_REPLICAS,
-        description="The number of replicas, which are named `n1`, `n2` and so on. The limit is 25, or 9 in containers. The "
-        "system `maelstrom` can have 100 replicas, which are named from `n0`. With "
-        "more than about 15 local replicas, raise the system's timeouts. A campaign can also give the numbers of servers "
-        "and spares, such as `{server: 3, spare: 2}`, where spare replicas can join the cluster later. If a system "
-        "description fixes the number of replicas, that number is the default.",
+        description="The number of replicas, which are named `n1`, `n2` and so on. The limit is 25, or 9 in containers. "
+        "The system `maelstrom` can have 100 replicas, which are named from `n0`. With more than about 15 local replicas, "
+        "raise the system's timeouts. With `{server: 3, spare: 2}`, two spare replicas can join the cluster later. If a "
+        "system description fixes the number of replicas, that number is the default.",
     )
     names: tuple[ReplicaName, ...] = Field(
         default=(),
@@ -213,16 +212,14 @@ class RunSpec(ExtensibleSpec):
     skip_idle_time: bool = Field(
         default=False,
         description="Whether the times of the faults and `duration_seconds` are only upper limits. A fault then ends once "
-        "clients have worked under a new leader, and the run moves on once all replicas serve again. The time that "
-        "healing takes, until a write succeeds, does not count. A first fault at 15 seconds or later waits at least "
-        "15 seconds. The faults end when a replica crashes. A run with crash points keeps its schedule, but also ends if it "
-        "has no points. Simulated runs, scenarios and cases with limits ignore this key.",
+        "clients have worked under a new leader, and the run moves on once all replicas serve again. The faults end when a "
+        "replica crashes. Runs with crash points or limits, simulated runs and scenarios keep their schedule.",
     )
     maintenance: bool | list[str] = Field(
         default=False,
-        description="The `maintenance` tasks of the system description to perform: `true` for all, or a list of names. Until "
-        "the faults are healed, about one task per second starts on a random replica. Not available in virtual time. "
-        "Without this key, `rashomon explore` has maintenance in some of its runs.",
+        description="The `maintenance` tasks of the system description to perform: `true` for all, or a list of names. "
+        "Until the faults are healed, about one task per second starts on a random replica. Not available in virtual time. "
+        "By default, a search performs them in some runs.",
     )
     consistency: ConsistencyModel | None = Field(
         default=None, description="Replaces the `consistency` of the system description."
@@ -244,8 +241,8 @@ class RunSpec(ExtensibleSpec):
     recovery_seconds: float = Field(
         default=60.0,
         gt=0,
-        description="The recovery timeout: how long the cluster may take to serve requests again after all faults are healed, "
-        "in seconds. Taking longer is a violation. A campaign can set at most one hour.",
+        description="How long the cluster may take to serve requests again after all faults are healed, in seconds. Taking "
+        "longer is a violation. A campaign can set at most one hour.",
     )
     patient_final_reads: bool = Field(
         default=False,
@@ -363,8 +360,8 @@ class RunSpec(ExtensibleSpec):
     )
     accept: list[AcceptEntry] = Field(
         default_factory=list,
-        description="Known behaviors that are listed but do not fail the run, in addition to those of the system description. "
-        "Each finding prints the entry that accepts it.",
+        description="Known behaviors that are listed but do not fail the run, in addition to those of the system "
+        "description.",
     )
     absent_without_faults: list[str] = Field(
         default_factory=list,

@@ -15,7 +15,7 @@ MAX_SCENARIO_OPERATIONS = 100_000
 class ScenarioOperation(Spec):
     """One operation of a scenario. If its client is still waiting for an earlier operation, it starts when that one ends."""
 
-    at_seconds: float = Field(ge=0, description="When the operation is invoked, in seconds after the clients start.")
+    at_seconds: float = Field(ge=0, description="When the operation is invoked.")
     process: int = Field(
         ge=0, description="The number of the client that sends the operation. A client sends one operation at a time."
     )
@@ -45,11 +45,11 @@ class ScenarioFault(Spec):
 
     fault: str = Field(description="The name of the fault. `rashomon list faults` shows all names.")
     options: dict[str, Any] = Field(default_factory=dict, description="The options of the fault, such as `target`.")
-    at_seconds: float = Field(ge=0, description="When the fault is injected, in seconds after the clients start.")
+    at_seconds: float = Field(ge=0, description="When the fault is injected.")
     until_seconds: float = Field(
         ge=0,
-        description="When the fault is healed, in seconds after the clients start. Must be later than `at_seconds`, and no "
-        "later than the case's `duration_seconds`.",
+        description="When the fault is healed. Must be later than `at_seconds`, and no later than the case's "
+        "`duration_seconds`.",
     )
     seed: int = Field(
         default=0, description="The seed for the fault's random choices, such as the replica that it hits."
@@ -68,7 +68,7 @@ class ScenarioStep(Spec):
         description="The number of the event's operation or fault. Each kind is numbered from 1 in order of `at_seconds`.",
     )
     replica: str = Field(default="", description="For a `lead` event, the replica that becomes the leader.")
-    at_seconds: float = Field(description="The planned time of the event, in seconds after the clients start.")
+    at_seconds: float = Field(description="The planned time of the event.")
 
 
 class ScenarioSpec(ExtensibleSpec):
@@ -87,7 +87,7 @@ class ScenarioSpec(ExtensibleSpec):
     operations: list[ScenarioOperation] = Field(
         default_factory=list,
         max_length=MAX_SCENARIO_OPERATIONS,
-        description="The operations that the clients send. A scenario in a campaign has no other operations or final reads.",
+        description="The operations that the clients send. A scenario in a campaign has no final reads.",
     )
     faults: list[ScenarioFault] = Field(
         default_factory=list, max_length=10_000, description="The faults to inject, each with its start and end time."

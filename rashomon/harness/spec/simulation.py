@@ -27,8 +27,7 @@ class SimulationSpec(ExtensibleSpec):
         default=0.3,
         ge=0,
         le=60_000,
-        description="A random delay that is added to each message, in milliseconds. `distribution` determines whether this "
-        "value is the mean or the maximum.",
+        description="A random delay that is added to each message, in milliseconds.",
     )
     distribution: Literal["uniform", "exponential"] = Field(
         default="exponential",
@@ -43,7 +42,7 @@ class SimulationSpec(ExtensibleSpec):
     )
     lost: float = Field(default=0.0, ge=0, lt=1, description="The fraction of messages that are lost. Must be below 1.")
     duplicated: float = Field(
-        default=0.0, ge=0, le=1, description="The fraction of messages that are delivered twice, from 0 to 1."
+        default=0.0, ge=0, le=1, description="The fraction of messages that are delivered twice."
     )
     late: float = Field(
         default=0.0, ge=0, le=1, description="The fraction of messages that get an extra delay of up to `late_ms`."
@@ -93,8 +92,8 @@ class SimulationSpec(ExtensibleSpec):
         default=0.0,
         ge=0,
         lt=1,
-        description="The clock drift as a fraction: with 0.01, a clock can run 1% too fast or too slow. Each replica's rate "
-        "is chosen at random, and some clocks run at the correct rate.",
+        description="The clock drift as a fraction: with 0.01, a clock can run 1% too fast or too slow. Each replica's "
+        "rate is chosen at random.",
     )
     liveness_seconds: float = Field(
         default=60.0,
@@ -115,10 +114,9 @@ class SimulationSpec(ExtensibleSpec):
     )
     last_requests: bool = Field(
         default=False,
-        description="Whether to test retransmission at the end of the run. After all other clients have stopped, one client "
-        "sends an update to each replica in turn, while half of the messages between replicas are lost for up to a second. "
-        "Each replica must respond within `liveness_seconds`, even if only with a failure. Steady traffic would hide a "
-        "protocol that never resends lost messages. `rashomon explore` enables this for protocols that deduplicate requests.",
+        description="Whether to test retransmission at the end of the run. A single client sends an update to each replica "
+        "while messages are being lost, and each replica must respond within `liveness_seconds`. Steady traffic would hide "
+        "a protocol that never resends messages.",
     )
     places: dict[str, list[str]] = Field(
         default_factory=dict,
@@ -127,15 +125,15 @@ class SimulationSpec(ExtensibleSpec):
     )
     between_places_ms: float | dict[str, float] = Field(
         default=TRANSATLANTIC_DELAY_MS,
-        description="The additional one-way latency between two sites of `places`, in milliseconds. Give one number for all "
-        "pairs of sites, or one number per pair, such as `{paris-boston: 40}`. Each number applies to both directions.",
+        description="The additional one-way latency between two sites of `places`, in milliseconds. Give one number, or a "
+        "number for each pair of sites, such as `{paris-boston: 40}`.",
     )
     cpus: int = Field(
         default=2,
         ge=1,
         le=64,
-        description="The number of CPUs that the servers of a system description see. With 1, runtimes start fewer threads, "
-        "so a run is faster but has fewer interleavings. Unless it is set, `rashomon explore` uses 1 in six of seven runs.",
+        description="The number of CPUs that the servers of a system description see. With 1, runtimes start fewer "
+        "threads, so a run is faster but has fewer interleavings. Unless it is set, `rashomon explore` mostly uses 1.",
     )
 
     @field_validator("between_places_ms", mode="before")

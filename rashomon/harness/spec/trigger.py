@@ -158,15 +158,15 @@ class Trigger(_ProtocolEvent, _StepEvent, _CallEvent, _FileEvent, _LogEvent):
         default=1.0,
         gt=0,
         le=1,
-        description="The probability that a matching event triggers the fault. The random choice depends on the run's seed.",
+        description="The probability that a matching event triggers the fault.",
     )
     after_ms: float = Field(
         default=0.001,
         ge=0.001,
         le=60_000,
         description="The delay between the trigger event and the injection, in milliseconds. By default, the fault is "
-        "injected immediately. With `call`, the default is 200: the replica's files are frozen for that time, while it "
-        "can still respond. A replica that is recovering is not kept waiting.",
+        "injected immediately. With `call`, the default is 200: the replica's files are frozen for that time, while it can "
+        "still respond.",
     )
     cooldown_seconds: float = Field(
         default=0.0,

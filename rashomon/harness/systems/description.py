@@ -119,8 +119,8 @@ class Description(DescriptionPart):
     )
     failed_restart: FailedRestart | None = Field(
         default=None,
-        description="A restart that failed when `rashomon init` tried it. `rashomon explore` leaves out the faults "
-        "that cause it, and ends as `unknown`. Remove this key once the replicas return.",
+        description="A restart that failed when `rashomon init` tried it. A search leaves out the faults that cause it, "
+        "and ends as `unknown` unless the campaign leaves them out too. Remove this key once the replicas return.",
     )
     data_paths: list[str] = Field(
         default=[],
@@ -224,7 +224,7 @@ class Description(DescriptionPart):
     accept: list[AcceptEntry] = Field(
         default=[],
         description="Known behaviors that are listed but do not fail a run or a search, as in `[{lost_before: takeover, "
-        "within_seconds: 1.5, reason: Replication is asynchronous.}]`. Each finding prints the entry that accepts it.",
+        "within_seconds: 1.5, reason: Replication is asynchronous.}]`.",
     )
     user: str = Field(
         default="",

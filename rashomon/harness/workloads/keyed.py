@@ -88,14 +88,14 @@ class KeyedOptions(WorkloadOptions):
     )
     odd_values: Share = Field(
         default=0.1,
-        description="The fraction (0 to 1) of written values that are edge cases, such as Unicode strings, nested JSON and "
-        'integers above 2^53. Any fraction above 0 also enables empty values such as `0` and `""`. For external systems, '
-        "the default is 0.",
+        description="The fraction of written values that are edge cases, such as Unicode strings, nested JSON and integers "
+        "above 2^53. Any fraction above 0 also enables empty values such as `0` and `\"\"`. For external systems, the "
+        "default is 0.",
     )
     near_values: Share = Field(
         default=0.0,
-        description="The fraction (0 to 1) of written values that are similar to other values of the same key: equal, off by "
-        "one, or an object with a renamed or missing field. Such values find sloppy comparisons.",
+        description="The fraction of written values that are similar to other values of the same key: equal, off by one, "
+        "or an object with a renamed or missing field. Such values find sloppy comparisons.",
     )
 
     @model_serializer(mode="wrap")

@@ -105,15 +105,14 @@ class RegisterOptions(StoredValueOptions):
     )
     failing_cas: Share = Field(
         default=0.1,
-        description="The fraction (0 to 1) of compare-and-sets that must fail, because they expect 999999, which no client "
-        "writes. The fraction is five times as large on keys that may not exist yet, so the client's `cas` must return false "
-        "for a missing key. A system that applies such an operation shows the anomaly `value from nowhere`. 0 disables "
-        "these operations.",
+        description="The fraction of compare-and-sets that must fail, because they expect 999999, which no client writes. "
+        "The fraction is five times as large on keys that may not exist yet, so the client's `cas` must return false for a "
+        "missing key.",
     )
     readers: Share = Field(
         default=0.0,
-        description="The fraction (0 to 1) of clients that only read. They find stale reads on a partitioned replica while "
-        "the writing clients are blocked. At least one client per key still writes.",
+        description="The fraction of clients that only read. They find stale reads on a partitioned replica while the "
+        "writing clients are blocked. At least one client per key still writes.",
     )
     shared_keys: bool = Field(
         default=False,
@@ -161,7 +160,7 @@ class RegisterOptions(StoredValueOptions):
 
 
 class Register(KeyedWorkload):
-    """Clients read, write and compare-and-set (CAS) registers in a key-value store. This is the default workload.
+    """Clients read, write and compare-and-set (CAS) registers in a key-value store.
 
     There are many keys, and only a few clients share each key. Every written value is unique, which makes the history
     fast to check. A compare-and-set normally expects the value that its client last saw. After all faults are healed,

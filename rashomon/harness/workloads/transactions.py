@@ -106,7 +106,7 @@ class TransactionOptions(WorkloadOptions):
     read_replicas: bool = Field(
         default=True,
         description="If true, clients with `mode: leader` send read-only transactions to all replicas in turn, including "
-        "followers and standbys. Otherwise, a client sends them to the same replica as its other transactions.",
+        "followers and standbys.",
     )
     writes_per_key: int = Field(
         default=50,
@@ -364,13 +364,13 @@ class RwRegister(TransactionWorkload):
 
         resting_writes: Share = Field(
             default=0.5,
-            description="The fraction (0 to 1) of writing transactions that also write a fresh key that is never overwritten. "
-            "The final reads of these keys reveal lost writes.",
+            description="The fraction of writing transactions that also write a fresh key that is never overwritten. The "
+            "final reads of these keys reveal lost writes.",
         )
         blind_writes: Share = Field(
             default=0.0,
-            description="The fraction (0 to 1) of writes that are not preceded by a read of the same key in their "
-            "transaction. The value that a blind write replaced is unknown, so the checker may be unable to decide a long run.",
+            description="The fraction of writes that are not preceded by a read of the same key in their transaction. The "
+            "value that a blind write replaced is unknown, so the checker may be unable to decide a long run.",
         )
 
     options: Options

@@ -47,8 +47,7 @@ class KafkaWorkload(EventualWorkload):
     are sends.
 
     After the quiet period, each log is polled from its start to its end on up to three replicas. A log that lacks an
-    acknowledged message is polled again on every replica, for up to `recovery_seconds`. This workload finds messages that are
-    lost, duplicated, reordered or skipped, offsets that are given twice, and committed offsets that no client committed.
+    acknowledged message is polled again on every replica, for up to `recovery_seconds`.
 
     The client of an external system needs these methods. The `key` of `poll` and `assign` is the empty string.
 

@@ -21,7 +21,7 @@ class LinearizableKeyValueOptions(KeyedOptions):
     write: PositiveWeight = Field(default=1.0, description=_WEIGHT.format("writes"))
     cas: Weight = Field(default=2.0, description=_WEIGHT.format("compare-and-set operations"))
     odd_values: Share = Field(
-        default=0.0, description="The fraction (0 to 1) of written values that are edge cases, as in `register`."
+        default=0.0, description="The fraction of written values that are edge cases, as in `register`."
     )
     values: int = Field(
         default=5, ge=2, le=1_000_000_000, description="The number of different values. They are the integers from 0."

@@ -14,11 +14,10 @@ from rashomon.harness.history.values import canonical, describe_unexpected_value
 class KeyValue(OneValue):
     """A key-value store. Each key is checked independently.
 
-    A missing key holds null, so `delete` is equivalent to a `put` of null. `append` adds a string to the key's string,
-    or the items of an array to the key's array. If the key holds null, `append` acts as a `put`. `cas` takes the value
-    `[from, to]` and works as in the `register` model. The results of `put` and `append` are ignored.
+    A missing key holds null, so `delete` is equivalent to a `put` of null. If the key holds null, `append` acts as a
+    `put`. The results of `put` and `append` are ignored.
 
-    If a missing key in your store holds something else, such as the empty string, use `KeyValue(initial="")`.
+    If a missing key in your store holds something else, such as the empty string, pass `--initial '""'`.
     """
 
     name = "kv"

@@ -22,12 +22,9 @@ class _LockState(NamedTuple):
 class Lock(Model):
     """A mutual-exclusion lock with increasing fencing tokens. The holder cannot acquire it a second time.
 
-    An `acquire` that succeeds returns true, null or a number. A number is a fencing token.
-
-    Each fencing token must be greater than all earlier tokens. The value of an `acquire` or a `release` may name the
-    owner. If both name an owner, the two names must match. If either value is null, any client can release the lock.
-    The model does not use the client's process name as the owner, because clients may share a name or get a new name
-    after a crash.
+    A fencing token is a number, and must be greater than all earlier tokens. If an `acquire` and a `release` both name
+    an owner, the two names must match. If either value is null, any client can release the lock. The client's process
+    name does not count as the owner.
 
     An `acquire` with an unknown outcome may hold the lock forever, with an unknown token.
 

@@ -38,8 +38,8 @@ class AtLeastOnce(QueueChecker):
 
     A **lost element** needs a drain: after healing, each replica that serves dequeues finds the queue empty until
     `recovery_seconds` end. Otherwise the verdict is `unknown`. Each dequeue with an unknown outcome excuses one missing
-    value. That does not apply to the drain's errors at a standby or after the queue was empty: these make the verdict
-    `unknown`, except for a standby's listed refusals. The statistics are those of `queue`.
+    value. An error of the drain at a standby, or after the queue was empty, makes the verdict `unknown` instead, unless
+    it is one of the standby's listed refusals. The statistics are those of `queue`.
     """
 
     name = "at-least-once"
