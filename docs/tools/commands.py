@@ -32,7 +32,7 @@ _GUIDES = {
     "maelstrom test": "tutorial/write-a-node.md",
     "serve": "how-to/debug-a-failed-run.md#browse-search-and-compare-results",
     "compare": "how-to/write-a-scenario.md#compare-two-protocols-on-the-same-scenario",
-    "check": "how-to/check-a-history.md",
+    "check": "reference/history-formats.md",
     "demo": "tutorial/first-run.md",
     "cost": "course/wide-area.md",
     "availability": "course/availability.md",
@@ -44,6 +44,9 @@ _WITHOUT_OPTIONS = (
     "selftest", "cost", "availability", "maelstrom test", "maelstrom challenge", "maelstrom serve", "compare", "convert",
     "doctor", "serve", "isolation", "up", "status", "logs",
 )  # fmt: skip
+
+# The commands whose guide is a reference page that describes their arguments.
+_WITHOUT_ARGUMENTS = ("check",)
 
 
 def command_overview() -> str:
@@ -110,14 +113,12 @@ def _help_paragraphs(context: click.Context, usage: list[str]) -> Iterator[str]:
     summary, *paragraphs = inspect.cleandoc(context.command.help or "").split("\n\n")
     guide = _GUIDES.get(_name(context))
     yield summary + (f" See [the guide](../{guide})." if guide else "")
-    arguments = re.findall(r"[A-Z]{3,}", " ".join(usage))
+    arguments = [] if _name(context) in _WITHOUT_ARGUMENTS else re.findall(r"[A-Z]{3,}", " ".join(usage))
     for paragraph in paragraphs:
         if paragraph.startswith(("Example", "\b", *_USUAL_EXIT_CODES)):  # \b marks the lines of the examples
             continue
         if not guide or paragraph.startswith("Exit codes") or any(word in paragraph for word in arguments):
             yield paragraph
-    if _name(context) in _WITHOUT_OPTIONS:
-        yield "`--help` lists the options."
 
 
 def _name(context: click.Context) -> str:

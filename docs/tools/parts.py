@@ -37,12 +37,11 @@ _TUNING_OPTIONS = frozenset({
 _GENERATED_OPTIONS = frozenset({"reason", "sql"})
 
 _SHARED_LINK = "[Shared options](#shared-options)"
+_VERIFICATION = re.compile(r"\n\nThe fault is verified by (.|\n(?!\n))*")
+"""The paragraph that is left to `rashomon fault NAME --help`."""
+_USUAL_FAULTS = " under crashes, restarts, pauses, partitions, and lost or delayed messages"
+"""The part of a protocol's promise that its page states once."""
 _TARGET_LIST = re.compile(r": `one` \(chosen at random\), .*, such as `spare`")
-
-
-def index(registry: Registry) -> str:
-    """Format a link to the section of each built-in part."""
-    return ", ".join(f"[`{name}`](#{name})" for name in registry.paths)
 
 
 def sections(
@@ -64,7 +63,7 @@ def sections(
     blocks: list[str] = []
     for name in registry.paths:
         kind = registry[name]
-        text = from_docstring(kind.__doc__)
+        text = _VERIFICATION.sub("", from_docstring(kind.__doc__))
         blocks += [f"## `{name}`", *facts(kind), first_paragraph(text) if name in brief else text]
         own_rows = []
         defaults_by_link: dict[str, list[str]] = {}
@@ -109,10 +108,11 @@ def _rows(kind: Any) -> list[OptionRow]:
     return [row._replace(description=_TARGET_LIST.sub(": see [Targets](#targets)", row.description)) for row in rows]
 
 
-def checker_sections(registry: Registry, detailed: Iterable[str], brief: Collection[str] = ()) -> str:
+def checker_sections(registry: Registry, detailed: Collection[str]) -> str:
     """Format a table of all checkers, and a section for each checker that has options or is named in `detailed`.
 
-    The checkers in `brief` get only the first paragraph of their docstring.
+    A docstring's first paragraph is left out, because it repeats the checker's question. Only the checkers in `detailed` get
+    the other paragraphs.
     """
     names = sorted({*detailed, *(name for name in registry.paths if _rows(registry[name]))})
     rows = [
@@ -120,10 +120,15 @@ def checker_sections(registry: Registry, detailed: Iterable[str], brief: Collect
         for name in registry.paths
     ]
     blocks = [markdown_table(("Checker", "Question"), rows)]
+    names_by_row: dict[OptionRow, str] = {}
     for name in names:
         kind = registry[name]
-        text = from_docstring(kind.__doc__)
-        blocks += [f"## `{name}`", first_paragraph(text) if name in brief else text, rows_table(_rows(kind))]
+        details = from_docstring(kind.__doc__).partition("\n\n")[2] if name in detailed else ""
+        options = []
+        for row in _rows(kind):
+            first = names_by_row.setdefault(row, name)
+            options.append(row if first == name else row._replace(description=f"As in [`{first}`](#{first})."))
+        blocks += [f"## `{name}`", details, rows_table(options)]
     return "\n\n".join(filter(None, blocks))
 
 
@@ -154,9 +159,9 @@ def model_facts(model: Any) -> Iterator[str]:
 
 
 def protocol_facts(protocol: Any) -> Iterator[str]:
-    yield sentence(protocol.promises)
-    machines = "" if protocol.machines is None else f"State machines: only {_names(sorted(protocol.machines))}. "
-    yield f"{machines}Source: `{protocol.__module__.replace('.', '/')}.py`."
+    yield sentence(protocol.promises.replace(_USUAL_FAULTS, ""))
+    if protocol.machines is not None:
+        yield f"State machines: only {_names(sorted(protocol.machines))}."
 
 
 def protocols_table() -> str:

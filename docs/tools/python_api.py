@@ -46,11 +46,11 @@ SECTIONS = {
          "NoLeader"),
         "",
     ),
-    "Models and checkers": {
+    "Models": {
         "Model": "name functions changes observations initial step pure partition problem",
         "ReentrantLock": "",
-        "Checker": "name question Options check",
     },
+    "Checkers": {"Checker": "name question Options check"},
     "Protocols": {
         "Protocol": "promises consistency roles leader_role progresses_with recognizes_repetitions Options invariants_class "
         "changes_members background_messages recover on_request on_message on_timer on_change status stale_seconds",
@@ -83,10 +83,11 @@ BRIEF = frozenset({
     "CampaignResults.assert_as_expected", "CampaignResults.client_bugs", "RunResult", "ClusterResult.assert_valid",
     "Recorder", "CheckResult.assert_valid", "Finding.sentence", "Finding.minimal", "Limits", "Model.problem", "Protocol",
     "Io", "Request", "Status", "Outcome", "Invariants", "Machine", "System", "Workload", "Fault",
+    "CampaignCase", "HistoryOperation",
 })  # fmt: skip
 
 # The sections for authors of new parts. They list the stable members, and leave their descriptions to `help()`.
-DECLARATIONS_ONLY = ("Protocols", "State machines", "Systems and clients", "Workloads", "Faults")
+DECLARATIONS_ONLY = ("Checkers", "Protocols", "State machines", "Systems and clients", "Workloads", "Faults")
 
 # The exported names that the page only lists.
 SUPPORTING = (

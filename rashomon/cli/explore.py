@@ -83,6 +83,9 @@ def explore_command(
     real time as a reduced campaign. Unless you pass --seed, the search resumes: it first tries the seeds that failed
     before, and then new seeds.
 
+    A search of CAMPAIGN in real time also writes an analysis that you can send to others: report.html has the findings
+    with their proofs and the consistency report, and summary.md has the findings as text for an issue tracker.
+
     Examples:
 
     \b

@@ -114,9 +114,11 @@ def init_command(
 
     The files are written to the current directory, and existing files are never overwritten. Say how the replicas run
     with --run, with --addresses, or with FILE: a Docker Compose file, a Procfile, or a file with the start command of
-    each replica. Start commands are tried once, to find their ports. In a terminal, the command prompts for anything that
-    the options leave open. If the client is complete, the description is tried with each operation, a restart and a failover.
-    The command ends with a table of the roles, promises and times for you to review.
+    each replica.
+
+    Start commands are tried once, to find their ports. In a terminal, the command prompts for anything that the options
+    leave open. If the client is complete, the description is tried with each operation, a restart and a failover. The
+    command ends with a table of the roles, promises and times for you to review.
 
     Examples:
 

@@ -62,12 +62,11 @@ class Clock(Fault):
     are frozen for 5 seconds instead. Likewise, when the fault is healed, a clock that was ahead is frozen until the
     true time has caught up.
 
-    The fault is verified by reading the replica's clock. This works only if the expected skew is large enough to
-    measure. If the fault changes only the clock's rate, the skew needs some time to grow that large.
+    The fault is verified by reading the clock in the replica's processes. This works only if the expected skew is large
+    enough to measure. If the fault changes only the clock's rate, the skew needs some time to grow that large.
 
     In an external system, the wall clock of all the replica's processes jumps forward or backward, and jumps back to
-    true time when the fault is healed. The skew survives a restart. The evidence is the time that the processes
-    themselves read. This needs Linux on x86-64.
+    true time when the fault is healed. The skew survives a restart.
     """
 
     name = "clock"

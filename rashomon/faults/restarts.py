@@ -256,7 +256,7 @@ class UpgradeOptions(RestartOptions):
 
 
 class Upgrade(Restart):
-    """Restarts replicas with other options of the system, such as its `version`. Needs a description with `run` or `compose`.
+    """Restarts replicas with other options of the system, such as its `version`.
 
     In a Compose project, options are variables of the compose file, and `to: {image: shop:2}` replaces the targets' image.
     The new containers keep the volumes of the old ones.

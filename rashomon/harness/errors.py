@@ -25,7 +25,7 @@ def announce(note: str) -> None:
 
 
 class RashomonError(Exception):
-    """Base class of errors that are shown to the user. The message says what is wrong, where, and what to do."""
+    """The base class of the errors below."""
 
     exit_code = EXIT_RUN_FAILED
 
@@ -56,8 +56,8 @@ class MissingAbility(RunFailed):
 
 
 class UnexpectedVerdict(AssertionError):
-    """Raised by `assert_valid` and `assert_as_expected`. The message shows the finding and the operations that prove it,
-    or says why the verdict is `unknown`. The pytest plugin prints the message without a traceback.
+    """Raised by `assert_valid` and `assert_as_expected`. The message shows the finding with its proof, or says why the
+    verdict is `unknown`.
     """
 
 

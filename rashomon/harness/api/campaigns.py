@@ -57,10 +57,8 @@ def run(
 
     - `campaign`: the path of a YAML file, the name of a built-in campaign, or a dictionary with the keys of such a file.
       Paths in a dictionary are relative to the current directory.
-    - `seed`: runs every case once, with this random seed.
+    - `seed`, `only`, `results`: the same as the options of `rashomon run` with these names.
     - `cluster`, `duration_seconds`, `replicas`: replace the campaign's values in every case.
-    - `only`: runs only the cases whose name contains this text.
-    - `results`: the directory that the run directories are written to.
 
     A violation is a result, not an exception. The function raises `BadInput` if the campaign is invalid, and
     `MissingAbility` if this machine cannot run it. If a run cannot be carried out, it raises `RunFailed` without starting

@@ -49,13 +49,11 @@ def cluster(
     """Return an `InteractiveCluster`, which runs for the duration of a `with` block. Nothing is printed.
 
     - `system`: the path of a system description, or a name such as `raft` or `etcd`.
-    - `replicas`: the number of replicas, with the same default as in a campaign.
-    - `cluster`: whether the replicas are local processes or containers.
     - `options`: the options of the system, such as `{"replication": "async"}`, and its seeded `bugs`.
     - `workload`: a name such as `queue`, or a name with options such as `{"register": {"cas": 0}}`. The workload
       determines the functions that clients can call, the checkers, and the operations of `InteractiveCluster.workload`.
-    - `seed`: determines the workload's operations and the random choices of faults.
-    - `clients`, `checks`, `require`, `recovery_seconds`: the same as the campaign keys with these names.
+    - `replicas`, `cluster`, `seed`, `clients`, `checks`, `require`, `recovery_seconds`: the same as the campaign keys
+      with these names.
     - `check_client`: whether to check the client of a new or changed system description, as `rashomon run` does.
     - `name`: the name of the run in reports and in the name of its directory.
     - `results`: the directory that the run directory is written to.

@@ -112,30 +112,20 @@ def check(
 
     In a test, call `check(history).assert_valid()`. It fails unless the verdict is `valid`.
 
-    - `history`: a list of operations or events, or the path of a file, a pipe, or a directory written by Rashomon,
-      Jepsen or Maelstrom.
-    - `model`: the name of a built-in model (see `rashomon list models`), `package.module:Class`, a model class, or a
-      model object. The default, "auto", selects the built-in model that supports all operations in the history. For
-      transactions, pass an isolation level such as "serializable", or "isolation" to find the strongest levels that the
-      history satisfies.
-    - `format`: the format of a history file. The default, "auto", detects it.
+    - `history`: a list of operations or events, or any path that `rashomon check` accepts.
+    - `model`: a model class, a model object, or a value of `--model`, such as "register" or "serializable". The
+      default, "auto", selects the built-in model that supports all operations in the history.
+    - `format`, `jobs`, `nil_is_unknown`, `verdict_only`, `literal`: the same as the options of `rashomon check` with
+      these names.
     - `initial`: the initial value of a register or of every key, or the first revision of a store. Not allowed if
       `model` is an object.
-    - `limits`: the time and memory limits, by default 60 seconds and 1024 MB. Reading the history does not count
-      against them.
-    - `jobs`: the number of keys to check in parallel. By default, one process per CPU is used when that is faster.
+    - `limits`: the time and memory limits. Reading the history does not count against them.
     - `progress`: a function that is called with a progress record at most ten times per second. It can cancel the check
       by returning False.
     - `linearization`: if true, the result for a valid history includes a linearization, as `result.linearization`.
-    - `nil_is_unknown`: if true, reads that returned `nil` in a Jepsen history are ignored, as in Knossos. This can hide
-      lost data.
-    - `verdict_only`: if true, violations are not explained and the result has no findings. Explaining takes about as
-      long as checking.
     - `consistency`: "linearizable", "sequential" or "causal". The verdict then refers to this consistency model, and
       `statistics["strongest"]` names the strongest of the three that holds. Not available for transactions.
     - `means`: what results and errors stand for, as in `{"NOT_FOUND": "null", "READONLY": "fail"}`. `*` matches any text.
-    - `literal`: if true, the history is taken as recorded. By default, the verdict is `unknown` if a result, an error,
-      the first value of a key, rounded times or unmarked final reads can be read in two ways that give different verdicts.
 
     Raises `BadInput` if the history is unreadable or malformed, or if the model is faulty or does not match the
     history.

@@ -311,7 +311,7 @@ class RejectedOperation:
 
 @dataclass(frozen=True)
 class CheckResult:
-    """The result of running one checker on one history: a verdict, findings and statistics."""
+    """The result of one checker for one history."""
 
     checker: str
     """The name of the checker."""
@@ -364,7 +364,7 @@ class CheckResult:
         raise UnexpectedVerdict("\n    ".join(lines))
 
     def as_json(self) -> dict[str, Any]:
-        """Return the result as a JSON-compatible dictionary. The key `linearization` is omitted if there is none."""
+        """Return the result as a JSON-compatible dictionary."""
         result = asdict(replace(self, linearization=None))
         del result["linearization"], result["rejected"]
         if self.unmet is None:

@@ -1,4 +1,4 @@
-"""The rules that a run must meet before a cell of the consistency report is `held`. The manual shows the same table.
+"""The rules that a run must meet before a cell of the consistency report is `held`.
 
 `guarantees.py` decides which rules a run meets, and stores the name of the first unmet rule for each cell.
 A rule withholds a cell. A count whose zero only limits the meaning of `held` belongs in `cell_evidence.ZEROS` instead.
@@ -22,7 +22,7 @@ class HeldRule:
     name: str
     """The name under which runs store the rule. It must never change. If a count has that name, it must not be zero."""
     requirement: str
-    """What a run must show, for the manual."""
+    """What a run must show."""
     problem: str
     """What is wrong if no run meets the rule."""
     advice: str

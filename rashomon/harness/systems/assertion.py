@@ -40,8 +40,8 @@ class Assertion(ServiceCommand):
     """A command that must succeed, or print a certain output, once the system has recovered from the faults."""
 
     run: str | list[str] = Field(
-        description="A shell script, which is executed with `sh -euc`, or a program and its arguments as a list, which needs "
-        "no shell. It may run many times, so it must not change data.",
+        description="A shell script, which is executed with `sh -euc`, or a program and its arguments as a list, which "
+        "needs no shell. It must not change data.",
     )
     output: str | None = Field(
         default=None,

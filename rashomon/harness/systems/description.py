@@ -68,9 +68,9 @@ class Description(DescriptionPart):
     description: str = Field(default="", description="One sentence about the system, shown by `rashomon list systems`.")
     version: str = Field(
         default="",
-        description="A shell command that prints the product's version, such as `etcd --version`. Each run on real replicas "
-        "stores the result. It runs on this machine, in the directory of the description, with `$HERE`, `$PYTHON` and the "
-        "options. By default, a run stores the name and checksum of the program, or the image of a Compose service.",
+        description="A shell command that prints the product's version, such as `etcd --version`. It runs before each run "
+        "on real replicas, on this machine, in the directory of the description, with `$HERE`, `$PYTHON` and the options. "
+        "By default, a run stores the name and checksum of the program, or the image of a Compose service.",
     )
     client: str = Field(
         default="",
@@ -93,9 +93,9 @@ class Description(DescriptionPart):
     run: Scripts = Field(
         default="",
         description="The shell script that runs one replica in the foreground. Start its last command with `exec`, so that "
-        "the program receives signals. If a replica consists of several programs, give a mapping of names to scripts, such "
-        "as `{redis: ..., sentinel: ...}`. These programs are killed and paused together. Each replica has its own network "
-        "namespace, in which all ports are free, and its own `/tmp`.",
+        "the program receives signals. A mapping such as `{redis: ..., sentinel: ...}` runs several programs, which are "
+        "killed and paused together. Each replica has its own network namespace, in which all ports are free, and its own "
+        "`/tmp`.",
     )
     kinds: ReplicaKinds = Field(
         default={},
@@ -114,8 +114,7 @@ class Description(DescriptionPart):
     )
     start_together: bool = Field(
         default=False,
-        description="Whether the replicas in `start` that have no step between them start at the same time. "
-        "Restarts keep the order of the lines.",
+        description="Whether the replicas in `start` that have no step between them start at the same time.",
     )
     failed_restart: FailedRestart | None = Field(
         default=None,
@@ -275,8 +274,7 @@ class Description(DescriptionPart):
     )
     converges: bool = Field(
         default=True,
-        description="Whether every replica that serves reads eventually has every acknowledged write. If so, a replica that "
-        "still lacks a write when `recovery_seconds` end is a violation.",
+        description="Whether a replica that serves reads must have every acknowledged write when `recovery_seconds` end.",
     )
     cache_seconds: float = Field(
         default=0.0,

@@ -46,7 +46,7 @@ class ReplicaKind(DescriptionPart):
     `$REPLICAS_broker`.
     """
 
-    run: Scripts = Field(description="The script or scripts that run a replica of this kind, like the top-level `run`.")
+    run: Scripts = Field(description="Like the top-level `run`, for replicas of this kind.")
     prepare: str = Field(default="", description="Replaces the top-level `prepare` for replicas of this kind.")
     user: str = Field(
         default="",

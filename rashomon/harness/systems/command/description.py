@@ -50,7 +50,7 @@ class CommandRequest(DescriptionPart):
     session: str = Field(
         default="",
         description="The command that starts an interactive program, such as `redis-cli -h {host}`. Each client keeps that "
-        "program running, and restarts it after an unknown outcome, unless a prompt has followed a response in `refused`.",
+        "program running, and usually restarts it after an unknown outcome.",
     )
     input: str = Field(
         default="",
@@ -105,17 +105,17 @@ class CommandOperation(CommandRequest):
     result_base64: bool = Field(default=False, description="Whether the result in the JSON is encoded in Base64.")
     acknowledged: list[CommandResponse] = Field(
         default=[],
-        description="The responses that report success. Every operation but `role` needs them, because an exit code proves "
-        "nothing. After a response that no list has, the outcome is unknown, unless the description is `learned`.",
+        description="As in [`http`](#httpoperations). Every operation but `role` needs these responses, because an exit "
+        "code proves nothing.",
     )
     missing: list[CommandResponse] = Field(
-        default=[], description="The responses which say that the key does not exist."
+        default=[], description="As in [`http`](#httpoperations)."
     )
     mismatch: list[CommandResponse] = Field(
-        default=[], description="The responses which say that a `cas` has found another value."
+        default=[], description="As in [`http`](#httpoperations)."
     )
     refused: list[CommandResponse] = Field(
-        default=[], description="The responses with which a replica declines the operation. Its outcome is unknown."
+        default=[], description="As in [`http`](#httpoperations)."
     )
     create: CommandRequest | None = Field(
         default=None, description="As in [`http`](#httpoperations), with the keys `request`, `session` and `input`."
@@ -161,12 +161,12 @@ class CommandDescription(DescriptionPart):
     """
 
     port: Ports = Field(
-        description="The TCP port on which every replica serves clients, or a list with the ports of `n1`, `n2`, and so on. "
-        "Without a `role` operation, a replica counts as healthy if it accepts a connection there."
+        description="As in [`http`](#http). Without a `role` operation, a replica counts as healthy if it accepts a "
+        "connection there."
     )
     operations: dict[str, CommandOperation] = Field(
         min_length=1,
-        description="Maps the name of each supported operation, such as `read`, `write` or `role`, to its command.",
+        description="The command of each supported operation, such as `read`, `write` or `role`.",
     )
     setup: list[CommandRequest] = Field(
         default=[], description="As in [`http`](#http), with the keys `request`, `session` and `input` of an operation."
@@ -180,8 +180,8 @@ class CommandDescription(DescriptionPart):
     )
     chooses_server: bool = Field(
         default=False,
-        description="Whether the program may contact other replicas than the client's, for example to follow a redirect, or "
-        "when that replica fails. The history then does not say which replica has responded.",
+        description="Whether the program may contact other replicas than the client's, for example to follow a redirect, "
+        "or when that replica fails.",
     )
     image_of: str = Field(
         default="",

@@ -61,10 +61,10 @@ class HttpDescription(DescriptionPart):
     )
     operations: dict[str, HttpOperation] = Field(
         default={},
-        description="Maps the name of each supported operation, such as `read`, `write` or `cas`, to its HTTP request. The "
-        "optional operation `role` returns the replica's role (see `leader_role`) and also serves as the health check. Its "
-        "`results` must list every status of 300 or higher that a healthy replica can return. Without `role`, the health "
-        "check is `GET /`, and any status is accepted.",
+        description="The request of each supported operation, such as `read`, `write` or `cas`. The optional operation "
+        "`role` returns the replica's role (see `leader_role`) and also serves as the health check. Its `results` must "
+        "list every status of 300 or higher that a healthy replica can return. Without `role`, the health check is `GET "
+        "/`, and any status is accepted.",
     )
     setup: list[HttpRequest] = Field(
         default=[], description=f"{creation.SETUP} They work neither with `addresses` nor in virtual time."

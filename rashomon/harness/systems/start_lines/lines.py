@@ -72,13 +72,12 @@ class StartLine(DescriptionPart):
     )
     starts: str = Field(
         default="",
-        description="A replica such as `n1`, whose server an earlier step has stopped, and this line starts again. The line "
-        "is also used for the replica's restarts.",
+        description="A replica such as `n1`, whose server an earlier step has stopped, and this line starts again.",
     )
     background: bool = Field(
         default=False,
-        description="Whether the line ends while its server keeps running, as `pg_ctl start` does. The next line then waits "
-        "for that end, and gets this line's variables. This is always so for a line that ends with `&`.",
+        description="Whether the line ends while its server keeps running, as `pg_ctl start` does. The next line then "
+        "waits for that end. This is always so for a line that ends with `&`.",
     )
 
     @model_validator(mode="before")
