@@ -23,6 +23,7 @@ _TYPE_NAMES = {bool: "boolean", int: "integer", float: "number", str: "string", 
 _BOUNDS = {"ge": "≥", "gt": ">", "le": "≤", "lt": "<"}
 _SANITY_BOUND = 1000
 _UNTYPED_DEFAULTS = ("", "required")
+_EXAMPLE = re.compile(r"(such as|as in|Example:) `|As in \[")
 _UNITS_BY_SUFFIX = {"seconds": "seconds", "ms": "milliseconds"}
 
 
@@ -122,7 +123,7 @@ class OptionRow(NamedTuple):
 
 
 def option_rows(model: type[BaseModel], described_by: type[BaseModel] | None = None) -> list[OptionRow]:
-    """Describe the fields of a pydantic model. The type is added if neither the default nor the description shows it.
+    """Describe the fields of a pydantic model. A type other than string is added unless the default or an example shows it.
 
     A field without a description takes that of the field with the same name in `described_by`. If there is none, this raises
     `ValueError`, so that no option can be missing from the manual.
@@ -140,7 +141,8 @@ def option_rows(model: type[BaseModel], described_by: type[BaseModel] | None = N
         if choices:
             is_evident = all(choice in description for choice in choices)
         else:
-            is_evident = default not in _UNTYPED_DEFAULTS or bool(unit) or "such as `" in description
+            has_example = bool(_EXAMPLE.search(description))
+            is_evident = default not in _UNTYPED_DEFAULTS or bool(unit) or has_example or kind == "string"
         if facts := [*([] if is_evident or not kind else [kind]), *_bounds(field)]:
             description += f" ({', '.join(facts)})"
         rows.append(OptionRow(field.alias or name, default, description))

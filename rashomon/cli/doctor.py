@@ -43,8 +43,6 @@ class Prerequisite(NamedTuple):
 def doctor_command(cluster: str, results: Path) -> None:
     """Show which kinds of test work on this machine, and how to make the others work.
 
-    The command does not start a cluster.
-
     Examples:
 
     \b

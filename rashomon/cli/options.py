@@ -108,7 +108,7 @@ run_argument = click.argument("run_directory", metavar="RUN", type=_RunDirectory
 cluster_option = click.option(
     "--cluster",
     type=click.Choice(["local", "docker", "simulated"]),
-    help="The kind of cluster: local processes, Docker containers, or a simulation. Default: as in the campaign or run.",
+    help="The kind of cluster. Default: as in the campaign or run.",
 )
 only_option = click.option("--only", metavar="TEXT", help="Run only the cases whose name contains TEXT.")
 keep_data_option = click.option(

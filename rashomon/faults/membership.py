@@ -191,8 +191,7 @@ class Join(MembershipFault):
 
 
 class Leave(MembershipFault):
-    """Removes a member from the cluster (a membership change, or reconfiguration), and adds it back when the fault is
-    healed.
+    """Removes a member from the cluster, and adds it back when the fault is healed.
 
     The removed replica keeps running. A member is only removed if a majority of the remaining members is up. The fault
     is verified by asking the replicas for the current members.
@@ -214,7 +213,7 @@ class ReplaceOptions(LeaveOptions):
 
 
 class Replace(MembershipFault):
-    """Replaces a member as an administrator replaces a broken machine: the member is removed, and its disk is erased.
+    """Replaces a member like a broken machine: the member is removed, and its disk is erased.
 
     The replica has forgotten all its promises, so it must leave the cluster before it may return. When the fault is
     healed, it joins as a new member and catches up.

@@ -18,11 +18,11 @@ Shape = Literal[
 class _ShapeOptions(FaultOptions):
     shape: Shape = Field(
         default="random-halves",
-        description="the shape of the network partition: `halves` or `random-halves` (two sides whose sizes differ "
-        "by at most one, for split brain), `minority-third` (less than a third is cut off), `isolate` (the target "
-        "is cut off), `bridge` (two halves joined by one replica), `ring` (overlapping majorities), `one-way` "
-        "(asymmetric), `partial` (random links around the target), `clients` (clients cannot reach the target), or "
-        "`sides` (see that option). If it is left out, `target` implies `isolate`, and `direction` implies `one-way`",
+        description="the shape of the network partition: `halves` or `random-halves` (two sides whose sizes differ by at "
+        "most one), `minority-third` (less than a third is cut off), `isolate` (the target is cut off), `bridge` (two "
+        "halves joined by one replica), `ring` (overlapping majorities), `one-way` (asymmetric), `partial` (random links "
+        "around the target), `clients` (clients cannot reach the target), or `sides` (see that option). If it is left out, "
+        "`target` implies `isolate`, and `direction` implies `one-way`",
     )
     sides: list[Annotated[list[str], Field(min_length=1)]] = Field(
         default=[],

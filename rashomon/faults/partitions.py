@@ -149,7 +149,7 @@ class PartitionIsolation(TargetIsolation):
 
 
 class Partition(Fault):
-    """Partitions the network, so that some replicas cannot reach each other. Use it to test failover and split brain.
+    """Partitions the network, so that some replicas cannot reach each other.
 
     Every shape except `clients` cuts links between replicas, in both directions unless stated otherwise. Clients still
     reach all replicas, so the two sides may give them conflicting results. `clients: true` puts the clients on one

@@ -113,7 +113,7 @@ class KillOptions(TargetOptions):
 
 
 class Kill(ProcessFault):
-    """Crashes a replica with SIGKILL, and restarts it when the fault is healed. Use `target: leader` to test failover.
+    """Crashes a replica with SIGKILL, and restarts it when the fault is healed.
 
     The operating system keeps the data that a killed process has written to files, even if the data was not synced. To
     find a missing `fsync`, set `power: true`, which emulates a power loss by discarding unsynced writes.

@@ -63,9 +63,8 @@ class PromoteOptions(FaultOptions):
 class Promote(Fault):
     """Fences the primary, and makes a standby the new primary with the description's command `promote`.
 
-    Of several standbys, it promotes the one that returns the newest writes. Clients then use only the new primary. The other
-    replicas serve them again once `rejoin` has succeeded after the healing, and they have caught up. Without `rejoin`, the
-    old primary stays down.
+    Of several standbys, it promotes the one that returns the newest writes. The other replicas serve clients again once
+    `rejoin` has succeeded after the healing, and they have caught up. Without `rejoin`, the old primary stays down.
 
     The fault is verified by checking that the standby reports the leader's role, or without roles, that it acknowledges writes.
     """

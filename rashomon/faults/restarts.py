@@ -28,7 +28,7 @@ _POLL_SECONDS = 0.1
 MAX_STOP_SECONDS = 25.0
 """A shutdown is never cut short, so it has to fit into the time that the end of a run allows for healing."""
 _DEFAULT_STOP_SECONDS = 10.0
-_ROLLING = "whether to restart the targets one at a time in random order, and wait until each is ready"
+_ROLLING = "whether to restart the targets one at a time, in random order"
 
 
 @dataclass(frozen=True)
@@ -261,8 +261,8 @@ class Upgrade(Restart):
     In a Compose project, options are variables of the compose file, and `to: {image: shop:2}` replaces the targets' image.
     The new containers keep the volumes of the old ones.
 
-    By default, all replicas are upgraded one at a time, as in a rolling `restart`, so that old and new versions run
-    side by side. Healing does not undo an upgrade. To test a rollback, add a second `upgrade` with the old options.
+    By default, the replicas are upgraded one at a time, so that old and new versions run side by side. Healing does not
+    undo an upgrade. To test a rollback, add a second `upgrade` with the old options.
 
     The fault is verified by reading the options from the environment of each restarted replica.
     """

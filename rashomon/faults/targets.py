@@ -33,10 +33,8 @@ from rashomon.faults.services import NO_SERVICES, SERVICE_PREFIX, ServiceMap, se
 
 TARGETS = {
     "one": "one replica, chosen at random among those that the fault can affect",
-    "minority": "the largest minority of the replicas, such as 2 of 5; if the campaign divides `replicas` into named "
-    "groups, a minority of each group",
-    "majority": "the smallest majority of the replicas, such as 3 of 5; if the campaign divides `replicas` into named "
-    "groups, a majority of each group",
+    "minority": "the largest minority of the replicas, such as 2 of 5, or of each named group in the campaign's `replicas`",
+    "majority": "the smallest majority of the replicas, such as 3 of 5, or of each named group in the campaign's `replicas`",
     "all": "every replica",
     "leader": "the replica that reports being the leader; if several do, the replica with the highest term, with "
     "ties broken at random. Without a `leader_role`, the only replica that acknowledges writes, or else any replica",

@@ -25,7 +25,7 @@ def announce(note: str) -> None:
 
 
 class RashomonError(Exception):
-    """The base class of the errors below."""
+    """The base class of the errors that are shown to the user."""
 
     exit_code = EXIT_RUN_FAILED
 

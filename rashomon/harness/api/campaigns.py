@@ -53,7 +53,7 @@ def run(
 ) -> CampaignResults:
     """Run every case of a campaign, as `rashomon run` does, and return the results.
 
-    In a test, call `run(campaign).assert_as_expected()`. The function prints nothing, and can be called from any thread.
+    The function prints nothing, and can be called from any thread.
 
     - `campaign`: the path of a YAML file, the name of a built-in campaign, or a dictionary with the keys of such a file.
       Paths in a dictionary are relative to the current directory.

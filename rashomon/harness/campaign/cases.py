@@ -103,9 +103,9 @@ class CampaignEntry(BaseModel):
     )
     workloads: Annotated[list[Annotated[Named, PlainValidator(parse_workload)]], BeforeValidator(parse_axis)] = Field(
         default=[],
-        description="The workloads to run. Each item is a name, or a name with options, as in `register: "
-        "{processes_per_key: 3}`. The default is `register`, or the first workload of `machine` if that is set. If a "
-        "client does not support that workload, the default follows from the client's methods.",
+        description="The workloads to run, with their options, as in `register: {processes_per_key: 3}`. The default is "
+        "`register`, or the first workload of `machine` if that is set. If a client does not support that workload, the "
+        "default follows from the client's methods.",
     )
     faults: Annotated[list[Annotated[NemesisSpec, PlainValidator(parse_nemesis)]], BeforeValidator(parse_axis)] = Field(
         default=[NemesisSpec()],
@@ -115,8 +115,7 @@ class CampaignEntry(BaseModel):
     )
     seeds: Annotated[list[Annotated[int, PlainValidator(parse_seed)]], BeforeValidator(parse_axis)] = Field(
         default=[1],
-        description="The random seeds, as integers of 0 or more. A seed determines the operations and the faults with "
-        "their times and targets.",
+        description="The random seeds. A seed determines the operations and the faults with their times and targets.",
     )
     expect: Annotated[Expectation, PlainValidator(parse_expectation)] = Expectation()
     accept: list[AcceptEntry] = []

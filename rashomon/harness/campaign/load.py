@@ -103,7 +103,7 @@ class _File(BaseModel):
         description="The name of the campaign in reports, and of its directory under `results/`. It can contain letters, "
         "digits, `.`, `_` and `-`, and cannot be `latest`. The default is the file's name without its extension.",
     )
-    description: str = Field(default="", description="A sentence that tells readers what the campaign tests.")
+    description: str = Field(default="", description="A sentence on what the campaign tests.")
     cases: list[dict[str, Any]] = Field(
         default=[],
         description="A list of entries, each of which is a separate matrix of cases. An entry inherits missing keys from "

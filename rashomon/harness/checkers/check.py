@@ -110,8 +110,6 @@ def check(
 ) -> Result:
     """Check a history for linearizability, another consistency model or an isolation level, and return the result.
 
-    In a test, call `check(history).assert_valid()`. It fails unless the verdict is `valid`.
-
     - `history`: a list of operations or events, or any path that `rashomon check` accepts.
     - `model`: a model class, a model object, or a value of `--model`, such as "register" or "serializable". The
       default, "auto", selects the built-in model that supports all operations in the history.

@@ -99,9 +99,8 @@ class Sequential(OperationsChecker):
     """Checks for sequential consistency: a single order of all operations must explain every result and preserve each
     process's order.
 
-    Unlike linearizability, this ignores real-time order between processes. Keys cannot be checked separately, so only
-    short histories can be checked. The verdict is `unknown` if the history has more than 300 operations, or if the
-    search takes more than 100,000 steps.
+    Keys cannot be checked separately, so only short histories can be checked. The verdict is `unknown` if the history
+    has more than 300 operations, or if the search takes more than 100,000 steps.
     """
 
     name = "sequential"

@@ -57,8 +57,7 @@ class ClientsSpec(ExtensibleSpec):
     bursts_at: tuple[Annotated[float, Field(ge=0)], ...] = Field(
         default=(),
         description="The times of request bursts, in seconds, such as `[3, 9]`. At each time, two thirds of the clients "
-        "send three seconds' worth of operations within half a second, to the replica that they are using. This loads a "
-        "leader that has just been partitioned. Requires `rate_per_second`.",
+        "send three seconds' worth of operations within half a second. Requires `rate_per_second`.",
     )
     spread: float = Field(
         default=1.0,

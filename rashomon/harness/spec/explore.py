@@ -32,8 +32,8 @@ class ExploreSpec(ExtensibleSpec):
     )
     network: bool = Field(
         default=True,
-        description="Whether to randomize the delay, loss and duplication of messages, and the speed of disks and clocks. If "
-        "false, the settings under `simulation` apply to every run.",
+        description="Whether to randomize the delay, loss and duplication of messages, and the speed of disks and clocks. "
+        "If false, the keys under `simulation` apply.",
     )
     timeouts: bool = Field(
         default=True, description="Whether to scale all timeouts of the protocol by a common random factor."
@@ -66,25 +66,22 @@ class ExploreSpec(ExtensibleSpec):
     )
     message_types: list[Annotated[str, Field(min_length=1, max_length=80)]] = Field(
         default_factory=list,
-        description="Message types that trigger faults even if they are frequent. By default, these are the types that a "
-        "protocol declares, or that a program sends in a short trial run.",
+        description="Message types that trigger faults even if they are frequent. A protocol declares its own.",
     )
     leader_events: list[Annotated[str, Field(pattern=r"^(send|deliver) .{1,80}$")]] = Field(
         default_factory=list,
         description="For a program, the events that occur only on its leader, such as `[send append_entries]`. The search "
-        "uses them to cut off the leader. By default, they are learned in a trial run.",
+        "uses them to cut off the leader.",
     )
     acknowledgments: list[Annotated[str, Field(min_length=1, max_length=80)]] = Field(
         default_factory=list,
-        description="For a program, the types of the responses that acknowledge an update, such as `[write_ok]`. Some runs cut "
-        "off the leader as soon as it sends one. By default, they are learned in a trial run.",
+        description="For a program, the types of the responses that acknowledge an update, such as `[write_ok]`.",
     )
     election_seconds: float = Field(
         default=0.5,
         ge=0.01,
         le=60,
-        description="For a program, roughly how long it takes to elect a leader. Unless the campaign sets this key, it is the "
-        "time until the first operation of the trial run succeeds.",
+        description="For a program, roughly how long it takes to elect a leader.",
     )
     options: dict[str, Annotated[list[Any], Field(min_length=1)]] = Field(
         default_factory=dict,

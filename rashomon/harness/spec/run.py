@@ -84,17 +84,17 @@ class ChecksSpec(ExtensibleSpec):
     )
     assertions: list[str] | None = Field(
         default=None,
-        description="The names of the assertions in the system description that are checked. The default is all of them.",
+        description="The names of the description's assertions to check, by default all.",
     )
     time_limit_seconds: float = Field(
         default=60.0,
         gt=0,
-        description="The time limit of each checker, in seconds. A check that cannot finish in time is `unknown`.",
+        description="The time limit of each checker, in seconds. A check that exceeds a limit is `unknown`.",
     )
     memory_limit_mb: int = Field(
         default=1024,
         ge=16,
-        description="The memory limit of each checker. A check that needs more memory is `unknown`.",
+        description="The memory limit of each checker.",
     )
     staleness_limit_ms: float | None = Field(
         default=None,
@@ -104,8 +104,7 @@ class ChecksSpec(ExtensibleSpec):
     )
     options: dict[str, dict[str, Any]] = Field(
         default_factory=dict,
-        description="Options for individual checkers, keyed by checker name. For example, `{isolation: {level: "
-        "serializable}}` sets the isolation level that transactions must satisfy.",
+        description="The options of each checker, such as `{isolation: {level: serializable}}`.",
     )
 
 
@@ -196,8 +195,7 @@ class RunSpec(ExtensibleSpec):
     )
     system: SystemSpec = Field(description="The system under test, with all of its options and its seeded bugs.")
     machine: str = Field(
-        description="The state machine that the replicas implement. It defaults to the workload's state machine, and is empty "
-        "if the workload has none."
+        description="The state machine that the replicas implement. The default is that of the workload."
     )
     workload: Named = Field(description="The workload that generates the clients' operations, with all of its options.")
     nemesis: NemesisSpec = Field(default_factory=NemesisSpec, description="The faults to inject, and their schedules.")

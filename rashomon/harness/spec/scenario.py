@@ -31,12 +31,12 @@ class ScenarioOperation(Spec):
     )
     outcome: Literal["ok", "fail", "info"] | None = Field(
         default=None,
-        description="The expected outcome: `ok`, `fail`, or `info` (unknown). If the outcome differs, the `scenario` checker "
-        "reports `unknown` rather than a violation, because real replicas may be slow. By default, any outcome is accepted.",
+        description="The expected outcome: `ok`, `fail`, or `info` (unknown). If the outcome differs, the `scenario` "
+        "checker reports `unknown` rather than a violation, because real replicas may be slow.",
     )
     results: list[Any] | None = Field(
         default=None,
-        description="The acceptable results of the operation. Requires `outcome: ok`. By default, any result is accepted.",
+        description="The acceptable results of the operation. Requires `outcome: ok`.",
     )
 
 
@@ -48,8 +48,7 @@ class ScenarioFault(Spec):
     at_seconds: float = Field(ge=0, description="When the fault is injected.")
     until_seconds: float = Field(
         ge=0,
-        description="When the fault is healed. Must be later than `at_seconds`, and no later than the case's "
-        "`duration_seconds`.",
+        description="When the fault is healed. It must be within the case's `duration_seconds`.",
     )
     seed: int = Field(
         default=0, description="The seed for the fault's random choices, such as the replica that it hits."

@@ -40,7 +40,7 @@ class SimulationSpec(ExtensibleSpec):
         le=1,
         description="The fraction of messages that may be reordered, by overtaking earlier messages on the same link.",
     )
-    lost: float = Field(default=0.0, ge=0, lt=1, description="The fraction of messages that are lost. Must be below 1.")
+    lost: float = Field(default=0.0, ge=0, lt=1, description="The fraction of messages that are lost.")
     duplicated: float = Field(
         default=0.0, ge=0, le=1, description="The fraction of messages that are delivered twice."
     )
@@ -58,8 +58,8 @@ class SimulationSpec(ExtensibleSpec):
         default=0.0,
         ge=0,
         le=1,
-        description="The probability that a message between replicas is up to `late_ms` late, if its link has recently carried "
-        "no similar message. It is lower for more frequent messages. It does not apply to the servers of a description.",
+        description="The probability that a message between replicas is up to `late_ms` late, if its link has recently "
+        "carried no similar message. It does not apply to the servers of a description.",
     )
     old_copies: float = Field(
         default=0.0,
@@ -80,8 +80,8 @@ class SimulationSpec(ExtensibleSpec):
         default=1.0,
         ge=0,
         le=60_000,
-        description="The average time to sync (fsync) a replica's journal to disk, in milliseconds. Each sync varies by up to "
-        "50%. Messages and replies that depend on the sync wait for it.",
+        description="The average time to sync (fsync) a replica's journal to disk, in milliseconds. Each sync varies by up "
+        "to 50%.",
     )
     clock_offset_seconds: float = Field(
         default=0.0,
@@ -105,7 +105,7 @@ class SimulationSpec(ExtensibleSpec):
     minority: Literal["killed", "isolated", "deaf", "mute"] = Field(
         default="killed",
         description="What happens to the replicas outside the majority during the liveness check. They are `killed`, "
-        "partitioned from all others (`isolated`), unable to receive messages (`deaf`), or unable to send messages (`mute`).",
+        "`isolated`, unable to receive messages (`deaf`), or unable to send messages (`mute`).",
     )
     old_answers: bool = Field(
         default=False,

@@ -30,8 +30,7 @@ class _LogEvent(Spec):
     log: str = Field(
         default="",
         max_length=400,
-        description="Inject the fault when a replica logs a line that contains this string. `*` matches any characters. "
-        "Needs a local cluster, or servers in virtual time. Cannot be combined with `file`.",
+        description="Inject the fault when a replica logs a line that contains this string. `*` matches any characters.",
     )
 
     def _log_problem(self) -> str:
@@ -44,8 +43,8 @@ class _FileEvent(Spec):
     file: str = Field(
         default="",
         max_length=400,
-        description="Inject the fault when a file in a replica's directory changes. The value is a pattern for the end of the "
-        "file's path, such as `*.dump` or `wal/*.log`. Needs a local cluster on Linux, or servers in virtual time.",
+        description="Inject the fault when a file in a replica's directory changes. The value is a pattern for the end of "
+        "the file's path, such as `*.dump` or `wal/*.log`.",
     )
     is_: Literal["created", "written", "replaced", "removed"] | None = Field(
         default=None,
@@ -69,9 +68,9 @@ class _CallEvent(Spec):
     call: list[_Point] = Field(
         default=[],
         max_length=MAX_CALL_PATTERNS,
-        description="Inject a `kill` or `pause` just before a call that changes a file. The value is `any`, the first words "
-        "of a crash point, such as `rename` or `sync *.wal`, or a list of such patterns. The matching points take turns. "
-        "Needs a local cluster on Linux.",
+        description="Inject a `kill` or `pause` just before a call that changes a file. The value is `any`, the first "
+        "words of a crash point, such as `rename` or `sync *.wal`, or a list of such patterns. The matching points take "
+        "turns.",
     )
     postponed: list[_Point] = Field(
         default=[],
@@ -164,9 +163,8 @@ class Trigger(_ProtocolEvent, _StepEvent, _CallEvent, _FileEvent, _LogEvent):
         default=0.001,
         ge=0.001,
         le=60_000,
-        description="The delay between the trigger event and the injection, in milliseconds. By default, the fault is "
-        "injected immediately. With `call`, the default is 200: the replica's files are frozen for that time, while it can "
-        "still respond.",
+        description="The delay between the trigger event and the injection, in milliseconds. With `call`, the default is "
+        "200: the replica's files are frozen for that time, while it can still respond.",
     )
     cooldown_seconds: float = Field(
         default=0.0,

@@ -51,7 +51,7 @@ class Assertion(ServiceCommand):
     retry: bool = Field(
         default=True,
         description="Whether a failed assertion is repeated until `recovery_seconds` end. Set it to `false` if the command "
-        "itself waits for the system, so that its first failure is a violation.",
+        "itself waits for the system.",
     )
 
     @field_validator("output", mode="before")

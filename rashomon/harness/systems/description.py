@@ -165,8 +165,8 @@ class Description(DescriptionPart):
     )
     setup: str = Field(
         default="",
-        description="A shell script that runs once before all replicas, as the `user` of `n1`, in the empty "
-        "directory `$SHARED`. Use it to create certificates or a data template.",
+        description="A shell script that runs once before all replicas, as the `user` of `n1`, in the empty directory "
+        "`$SHARED`. It can create certificates, for example.",
     )
     prepare: str = Field(
         default="",
@@ -213,7 +213,7 @@ class Description(DescriptionPart):
     record_name: str = Field(
         default="record",
         pattern=r"^\S([^\n]{0,38}\S)?$",
-        description="The application's word for a record, such as `order`, for the sentence that names a finding's cause.",
+        description="The word for a record in findings, such as `order`.",
     )
     survives: list[Any] = Field(
         default=[],
@@ -284,21 +284,20 @@ class Description(DescriptionPart):
     )
     options: dict[str, Any] = Field(
         default={},
-        description="The system's options and their default values. A campaign overrides them with "
-        "`systems: [{my.yaml: {quick: true}}]`. Scripts get each option as an environment variable (`$quick`), HTTP "
-        "requests as a placeholder (`{quick}`), and a client class in `self.options`. An option called `isolation` names "
-        "the isolation level of transactions. A list reaches a script as JSON, and a single value counts as a list of one.",
+        description="The system's options and their default values. A campaign overrides them with `systems: [{my.yaml: "
+        "{quick: true}}]`. Scripts get each option as an environment variable (`$quick`), HTTP requests as a placeholder "
+        "(`{quick}`), and a client class in `self.options`. An option called `isolation` names the isolation level of "
+        "transactions. A list reaches a script as JSON.",
     )
     search_options: dict[str, Any] = Field(
         default={},
         description="Other defaults of `options` for `rashomon explore` on real replicas, such as a low threshold for "
-        "snapshots. The options that a campaign sets take precedence.",
+        "snapshots.",
     )
     levels: dict[str, str] = Field(
         default={},
-        description="Maps the database's names of isolation levels, which are the values of the option `isolation`, to the "
-        "levels that Rashomon checks. Example: `{repeatable read: snapshot-isolation}`. Without such an entry, "
-        "`repeatable read` is checked only as read committed.",
+        description="The level that Rashomon checks for each value of the option `isolation`, such as `{repeatable read: "
+        "snapshot-isolation}`. Without such an entry, `repeatable read` is checked only as read committed.",
     )
     ready_seconds: float = Field(
         default=30.0,

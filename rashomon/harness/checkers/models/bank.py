@@ -22,9 +22,9 @@ from rashomon.harness.text import counted
 class BankAccounts(RuleModel):
     """Accounts between which clients transfer money, as in Jepsen's bank test. Every read must see the same total.
 
-    The total is the initial value if one is given (`--initial 100`), and otherwise the total that most reads saw, or the
-    earlier total if it changed for good. A read must return a balance for each account that it names. Negative balances are
-    only counted, because some tests allow them.
+    The total is the initial value if one is given (`--initial 100`), and otherwise the total that most reads saw, or
+    the earlier total if it changed for good. A read must return a balance for each account that it names. Negative
+    balances are only counted.
     """
 
     name = "bank"

@@ -19,8 +19,8 @@ CREATE = (
     "`refused` apply to both requests."
 )
 EXISTS = (
-    "The responses which say that a key was not created, because it exists. A `write` with `exists` and without `create` "
-    "cannot change a key, and gets the workload `write-once`."
+    "The responses which say that the key already exists. A `write` with `exists` and without `create` cannot change a "
+    "key, and gets the workload `write-once`."
 )
 SETUP = (
     "The requests that prepare the empty cluster in each run, such as `CREATE TABLE`. Each goes to the replicas in "

@@ -56,11 +56,10 @@ class HttpOperation(HttpRequest):
 
     result: str | None = Field(
         default=None,
-        description="The location of the operation's result in the JSON response, as a dotted path such as "
-        "`data.value`. A number selects an element of an array, and `*` every element, so `orders.*.item` is the "
-        "array of the orders' items. An empty string (`\"\"`) selects the whole response, and `{key}` a field that is "
-        "named after the key. An operation that returns a value needs this key, but for `cas` and `contains`, "
-        "`results` is enough.",
+        description="The path of the result in the JSON response, such as `data.value`. A number selects an element of an "
+        "array, and `*` every element, so `orders.*.item` is the array of the orders' items. An empty string (`\"\"`) "
+        "selects the whole response, and `{key}` a field that is named after the key. An operation that returns a value "
+        "needs this key, but for `cas` and `contains`, `results` is enough.",
     )
     results: dict[int, Any] = Field(
         default={},

@@ -148,8 +148,8 @@ class HttpRequest(DescriptionPart):
     user: str = Field(
         default="",
         alias="as",
-        description="The name of the user who sends the request. Each user has separate cookies and tokens, and runs the "
-        "steps of `login` that have the same `as`.",
+        description="The user who sends the request. Each user has separate cookies and tokens, and runs the steps of "
+        "`login` that have the same `as`.",
     )
 
     @property

@@ -23,8 +23,8 @@ class Kafka(RuleModel):
     given must increase. A poll may return any number of messages, even none, but they must be consecutive and start at the
     consumer's position. Every message that was acknowledged or polled must appear in the final polls.
 
-    Operations may also be lists of micro-operations, as Jepsen and Maelstrom write them. The sends and polls of a
-    transaction are checked, but its isolation is not, so a history with transactions is never `valid`.
+    The sends and polls of a transaction are checked, but its isolation is not, so a history with transactions is never
+    `valid`.
     """
 
     name = "kafka"
