@@ -21,6 +21,8 @@ _GUIDES = {
     "init": "tutorial/test-your-service.md",
     "up": "how-to/inject-faults-by-hand.md",
     "fault": "how-to/inject-faults-by-hand.md",
+    "status": "how-to/inject-faults-by-hand.md",
+    "logs": "how-to/inject-faults-by-hand.md",
     "convert": "reference/history-formats.md#convert-between-formats",
     "heal": "how-to/inject-faults-by-hand.md#heal",
     "selftest": "how-to/write-a-protocol.md#run-the-self-test",
@@ -45,7 +47,7 @@ _WITHOUT_OPTIONS = (
     "doctor", "serve", "isolation", "up", "status", "logs",
 )  # fmt: skip
 
-# The commands whose guide is a reference page that describes their arguments.
+# The commands whose arguments are left to their guide.
 _WITHOUT_ARGUMENTS = ("check",)
 
 

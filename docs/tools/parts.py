@@ -19,6 +19,7 @@ from docs.tools.markdown import (
 from rashomon.harness.report.markdown import markdown_table
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.harness.workloads.keyed import KeyedOptions
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import Registry
 from rashomon.studies.cost import FUNCTIONS, Cost, Variant, measure_cost, variants_of
@@ -50,24 +51,25 @@ def sections(
     general: Collection[str] = (),
     brief: Collection[str] = (),
     defaults_only: Collection[str] = (),
+    without: Collection[str] = (),
 ) -> str:
     """Format a section for each built-in part, with its facts, its docstring and its options.
 
     The parts in `brief` get only the first paragraph of their docstring. For the parts in `defaults_only`, the options are
-    listed with their defaults, and their descriptions are left to `rashomon list`.
+    listed with their defaults, and their descriptions are left to `rashomon list`. The parts in `without` get no section.
 
     Each option is described once: under "Shared options", or in the section of the first part that has it. Other sections
     link there, and give their own default. The options in `general` count as shared although their wording varies.
     """
     links_by_meaning = dict.fromkeys(_shared_options(registry, general), _SHARED_LINK)
     blocks: list[str] = []
-    for name in registry.paths:
+    for name in (name for name in registry.paths if name not in without):
         kind = registry[name]
         text = _VERIFICATION.sub("", from_docstring(kind.__doc__))
         blocks += [f"## `{name}`", *facts(kind), first_paragraph(text) if name in brief else text]
         own_rows = []
         defaults_by_link: dict[str, list[str]] = {}
-        for row in _rows(kind):
+        for row in _listed_rows(kind):
             meaning = row.name, row.description
             link = _SHARED_LINK if row.name in general else links_by_meaning.get(meaning)
             if row.description.startswith("The weight of "):
@@ -75,8 +77,7 @@ def sections(
             if name in defaults_only:
                 link = "Options"
             if link:
-                default = row.default and f": {row.default.strip('`')}"
-                defaults_by_link.setdefault(link, []).append(f"`{row.name}{default}`")
+                defaults_by_link.setdefault(link, []).append(_with_default(row))
             else:
                 own_rows.append(row)
                 links_by_meaning[meaning] = f"As in [`{name}`](#{name})"
@@ -106,6 +107,40 @@ def _rows(kind: Any) -> list[OptionRow]:
     omitted = _TUNING_OPTIONS | _GENERATED_OPTIONS
     rows = [row for row in option_rows(options) if row.name not in omitted] if options else []
     return [row._replace(description=_TARGET_LIST.sub(": see [Targets](#targets)", row.description)) for row in rows]
+
+
+def _with_default(row: OptionRow) -> str:
+    default = row.default and f": {row.default.strip('`')}"
+    return f"`{row.name}{default}`"
+
+
+def _keyed_rows() -> list[OptionRow]:
+    """Return the options that most workloads with `operations_per_key` inherit unchanged."""
+    return [row for row in option_rows(KeyedOptions) if row.name not in (*_TUNING_OPTIONS, "operations_per_key")]
+
+
+def keyed_defaults() -> str:
+    """Format the inherited options that the section of a workload leaves out."""
+    return ", ".join(map(_with_default, _keyed_rows()))
+
+
+def _listed_rows(kind: Any) -> list[OptionRow]:
+    is_keyed = issubclass(getattr(kind, "Options", object), KeyedOptions)
+    inherited = set(map(_with_default, _keyed_rows())) if is_keyed else set()
+    return [row for row in _rows(kind) if _with_default(row) not in inherited]
+
+
+def workloads_table(registry: Registry, names: Iterable[str]) -> str:
+    """Format the checkers and the options of workloads that another page describes."""
+    rows = [
+        (f"`{name}`", _own_checkers(registry[name]), ", ".join(map(_with_default, _listed_rows(registry[name]))))
+        for name in names
+    ]
+    return markdown_table(("Workload", "Checkers", "Options"), rows)
+
+
+def _own_checkers(workload: Any) -> str:
+    return _names(name for name in workload.checkers if name not in _COMMON_CHECKERS)
 
 
 def checker_sections(registry: Registry, detailed: Collection[str]) -> str:
@@ -150,7 +185,7 @@ def systems_table() -> str:
 
 def workload_facts(workload: Any) -> Iterator[str]:
     machine = f"State machine: `{workload.machine}`. " if workload.machine else ""
-    yield f"{machine}Checkers: {_names(name for name in workload.checkers if name not in _COMMON_CHECKERS)}."
+    yield f"{machine}Checkers: {_own_checkers(workload)}."
 
 
 def model_facts(model: Any) -> Iterator[str]:

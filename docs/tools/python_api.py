@@ -83,7 +83,7 @@ BRIEF = frozenset({
     "CampaignResults.assert_as_expected", "CampaignResults.client_bugs", "RunResult", "ClusterResult.assert_valid",
     "Recorder", "CheckResult.assert_valid", "Finding.sentence", "Finding.minimal", "Limits", "Model.problem", "Protocol",
     "Io", "Request", "Status", "Outcome", "Invariants", "Machine", "System", "Workload", "Fault",
-    "CampaignCase", "HistoryOperation", "Client",
+    "CampaignCase", "HistoryOperation", "Client", "InteractiveCluster.stop", "Model.partition",
 })  # fmt: skip
 
 # The sections for authors of new parts. They list the stable members, and leave their descriptions to `help()`.

@@ -209,7 +209,7 @@ class RunResult:
 
     # These fields describe the case, and are copied from run.yaml.
     campaign: str = ""
-    """The name of the campaign that the run belongs to."""
+    """The name of the campaign."""
     case: str = ""
     """The name of the case, such as `raft, register, kill, seed 1`."""
     seed: int | None = None
@@ -256,7 +256,7 @@ class RunResult:
     None unless another replica took over after that fault, and a replica that the fault had spared ended the wait.
     """
     reason: str = ""
-    """The reason for the verdict. For a violation this is the text of the first finding, which can have several lines."""
+    """The reason for the verdict. For a violation, this is the text of the first finding."""
     rests_on: str | None = None
     """A summary of the operations and faults that support a `valid` verdict. None for other verdicts."""
     caveats: list[str] = field(default_factory=list)
@@ -280,7 +280,7 @@ class RunResult:
     interrupted: bool = False
     """Whether the user stopped the run early, for example with Ctrl-C."""
     error: str | None = None
-    """Why the run itself failed, for example because the cluster did not start. None if the run did not fail."""
+    """Why the run itself failed, for example because the cluster did not start, or None."""
     tainted: str | None = None
     """Why the state of the network links is uncertain, for example after a proxy failed. If set, the verdict is `unknown`."""
     started: str = ""
@@ -308,7 +308,7 @@ class RunResult:
     audit: list[str] = field(default_factory=list)
     """The ways in which the recorded history is malformed. If there are any, the verdict is `unknown`."""
     notes: list[str] = field(default_factory=list)
-    """Remarks by the harness about the run, such as that it ended early or that the report could not be written."""
+    """Remarks about the run, such as that it ended early."""
     replay: str = ""
     """The shell command that repeats the run. For an interactive run, the command repeats only the check."""
     replayable: bool | None = None

@@ -42,8 +42,7 @@ _PHRASE_BY_VERDICT = {"valid": "{}", "violation": "not {}", "unknown": "not prov
 class ConsistencyOptions(CheckerOptions):
     at_least: Level = Field(
         default="causal",
-        description="The weakest consistency model that is acceptable: `linearizable`, `sequential` or `causal`. A history "
-        "that violates this model is a violation.",
+        description="The weakest consistency model that is acceptable: `linearizable`, `sequential` or `causal`.",
     )
 
 

@@ -25,7 +25,7 @@ from rashomon.harness.workloads.workload import WorkloadTraits
 
 class BankOptions(TransactionOptions):
     keys: int = Field(default=5, ge=2, le=1000, description="The number of bank accounts.")
-    steps: int = Field(default=2, ge=2, le=2, description="The number of writes in a transfer. It must be 2.")
+    steps: int = Field(default=2, ge=2, le=2, description="The number of writes in a transfer.")
 
 
 class Bank(TransactionWorkload):

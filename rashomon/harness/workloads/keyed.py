@@ -68,8 +68,7 @@ class KeyedOptions(WorkloadOptions):
         default=3,
         ge=1,
         le=1_000_000,
-        description="The approximate number of clients that share a key. More clients per key cause more contention, and make "
-        "the history harder to check.",
+        description="The approximate number of clients that share a key. More clients make the history harder to check.",
     )
     operations_per_key: OperationsPerKey = 100
     final_reads_per_key: int = Field(

@@ -56,8 +56,8 @@ class QueueOptions(StoredValueOptions):
     at_least_once: bool = Field(
         default=False,
         description="Whether duplicates and order are only measured, by the checker `at-least-once`. An interrupted "
-        "dequeue can hide a lost element, so with the default weights, dequeues then pause around faults, unless the seed is a "
-        "multiple of 4. It is the default for a description with `delivery: at-least-once`.",
+        "dequeue can hide a lost element, so most runs then pause their dequeues around faults. It is the default for a "
+        "description with `delivery: at-least-once`.",
     )
     single_queue: bool = Field(
         default=False,

@@ -118,8 +118,8 @@ class TransactionOptions(WorkloadOptions):
         default=200,
         ge=0,
         le=10_000,
-        description="The number of most recently used keys that are read on every replica after all faults are healed, to "
-        "detect lost writes. Up to 100 times as many older keys are read afterwards. 0 disables the final reads.",
+        description="The number of recent keys that are read on every replica after all faults are healed. Up to 100 times "
+        "as many older keys are read afterwards. 0 disables the final reads.",
     )
 
 
