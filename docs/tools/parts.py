@@ -40,7 +40,7 @@ _GENERATED_OPTIONS = frozenset({"reason", "sql"})
 _SHARED_LINK = "[Shared options](#shared-options)"
 _VERIFICATION = re.compile(r"\n\nThe fault is verified by (.|\n(?!\n))*")
 """The paragraph that is left to `rashomon fault NAME --help`."""
-_USUAL_FAULTS = " under crashes, restarts, pauses, partitions, and lost or delayed messages"
+_USUAL_FAULTS = re.compile(",? under crashes, restarts, pauses, partitions, and lost or delayed messages")
 """The part of a protocol's promise that its page states once."""
 _TARGET_LIST = re.compile(r": `one` \(chosen at random\), .*, such as `spare`")
 
@@ -194,7 +194,7 @@ def model_facts(model: Any) -> Iterator[str]:
 
 
 def protocol_facts(protocol: Any) -> Iterator[str]:
-    yield sentence(protocol.promises.replace(_USUAL_FAULTS, ""))
+    yield sentence(_USUAL_FAULTS.sub("", protocol.promises))
     if protocol.machines is not None:
         yield f"State machines: only {_names(sorted(protocol.machines))}."
 

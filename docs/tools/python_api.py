@@ -39,7 +39,6 @@ SECTIONS = {
         "CheckResult": "checker verdict sentence findings statistics linearization allowed unmet assert_valid as_json",
         "Finding": "anomaly sentence key operations minimal",
         "Limits": "time_seconds memory_mb",
-        "HistoryOperation": "process f key value result type",
     },
     "Exceptions": dict.fromkeys(
         ("UnexpectedVerdict", "OperationFailed", "RashomonError", "BadInput", "RunFailed", "MissingAbility", "FaultFailed",
@@ -50,7 +49,7 @@ SECTIONS = {
         "Model": "name functions changes observations initial step pure partition problem",
         "ReentrantLock": "",
     },
-    "Checkers": {"Checker": "name question Options check"},
+    "Checkers": {"Checker": "name question Options check", "HistoryOperation": "process f key value result type"},
     "Protocols": {
         "Protocol": "promises consistency roles leader_role progresses_with recognizes_repetitions Options invariants_class "
         "changes_members background_messages recover on_request on_message on_timer on_change status stale_seconds",

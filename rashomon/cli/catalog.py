@@ -127,8 +127,7 @@ TOPIC_SUMMARIES: Mapping[str, str] = {
 def list_command(topic: str | None) -> None:
     """List the available campaigns, systems, faults and other parts, with their options.
 
-    TOPIC is campaigns, systems, bugs, machines, faults, workloads, checkers or models. Without TOPIC, the command describes
-    these topics.
+    TOPIC is campaigns, systems, bugs, machines, faults, workloads, checkers or models.
 
     Examples:
 

@@ -83,8 +83,8 @@ def explore_command(
     real time as a reduced campaign. Unless you pass --seed, the search resumes: it first tries the seeds that failed
     before, and then new seeds.
 
-    A search of CAMPAIGN in real time also writes an analysis that you can send to others: report.html has the findings
-    with their proofs and the consistency report, and summary.md has the findings as text for an issue tracker.
+    If CAMPAIGN runs in real time, the search also writes an analysis that you can send to others. report.html has the
+    findings with their proofs and the consistency report, and summary.md has the findings as text for an issue tracker.
 
     Examples:
 

@@ -57,9 +57,8 @@ class ClockOptions(TargetOptions):
 class Clock(Fault):
     """Injects clock skew or clock drift: a replica's clock jumps, or runs too fast or too slow.
 
-    A built-in replica's timers follow its clock. A clock never runs backward. If the fault sets it back by 5 seconds,
-    the clock and its timers are frozen for 5 seconds instead. Likewise, when the fault is healed, a clock that was
-    ahead is frozen until the true time has caught up.
+    A built-in replica's timers follow its clock. A clock never runs backward. If the fault or its healing would set the
+    clock back by 5 seconds, the clock and its timers are frozen for 5 seconds instead.
 
     The fault is verified by reading the clock in the replica's processes. This works only if the expected skew is large
     enough to measure. If the fault changes only the clock's rate, the skew needs some time to grow that large.

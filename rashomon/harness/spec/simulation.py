@@ -41,9 +41,7 @@ class SimulationSpec(ExtensibleSpec):
         description="The fraction of messages that may be reordered, by overtaking earlier messages on the same link.",
     )
     lost: float = Field(default=0.0, ge=0, lt=1, description="The fraction of messages that are lost.")
-    duplicated: float = Field(
-        default=0.0, ge=0, le=1, description="The fraction of messages that are delivered twice."
-    )
+    duplicated: float = Field(default=0.0, ge=0, le=1, description="The fraction of messages that are delivered twice.")
     late: float = Field(
         default=0.0, ge=0, le=1, description="The fraction of messages that get an extra delay of up to `late_ms`."
     )

@@ -45,8 +45,7 @@ class Assertion(ServiceCommand):
     )
     output: str | None = Field(
         default=None,
-        description="The standard output that the script must print, such as `\"0\"`. Surrounding whitespace is "
-        "ignored.",
+        description='The standard output that the script must print, such as `"0"`. Surrounding whitespace is ignored.',
     )
     retry: bool = Field(
         default=True,

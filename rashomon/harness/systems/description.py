@@ -65,7 +65,7 @@ class Description(DescriptionPart):
     Keep any others in environment variables.
     """
 
-    description: str = Field(default="", description="One sentence about the system, shown by `rashomon list systems`.")
+    description: str = Field(default="", description="One sentence about the system.")
     version: str = Field(
         default="",
         description="A shell command that prints the product's version, such as `etcd --version`. It runs before each run "
@@ -142,10 +142,9 @@ class Description(DescriptionPart):
     )
     addresses: list[str] = Field(
         default=[],
-        description="The addresses of an existing cluster that is already running, as `host:port`, or `host` for all "
-        "ports of a machine. The client reaches the replicas as `n1`, `n2`, and so on. Rashomon never stops these "
-        "replicas, and faults affect only the links between clients and replicas. Each run uses new keys that start "
-        "with `rashomon-`, and does not delete them.",
+        description="The addresses of a running cluster, as `host:port`, or `host` for all ports of a machine. The client "
+        "reaches the replicas as `n1`, `n2`, and so on. Rashomon never stops these replicas, and faults affect only the "
+        "links between clients and replicas. Each run uses new keys that start with `rashomon-`, and does not delete them.",
     )
     compose: str = Field(
         default="",
@@ -160,8 +159,9 @@ class Description(DescriptionPart):
     )
     outside_hosts: list[str] = Field(
         default=[],
-        description="The hosts outside a `compose` project whose data a test may change, as `host` or `host:port`, "
-        "with `*` as a wildcard. Other entries allow mounts, devices and builds that could change your machine.",
+        description="The hosts outside a `compose` project whose data a test may change, as `host` or `host:port`, with "
+        "`*` as a wildcard. [Other entries](compose.md#exceptions-to-isolation) allow mounts, devices and builds that "
+        "could change your machine.",
     )
     setup: str = Field(
         default="",
@@ -222,8 +222,7 @@ class Description(DescriptionPart):
     )
     accept: list[AcceptEntry] = Field(
         default=[],
-        description="Known behaviors that are listed but do not fail a run or a search, as in `[{lost_before: takeover, "
-        "within_seconds: 1.5, reason: Replication is asynchronous.}]`.",
+        description="Known behaviors that are listed but do not fail a run or a search.",
     )
     user: str = Field(
         default="",
@@ -238,9 +237,9 @@ class Description(DescriptionPart):
     )
     leader_role: str | bool | list[str | int] | None = Field(
         default=None,
-        description="The value that the client's `role` method or HTTP operation returns for the leader (primary), "
-        "such as `leader` or `true`. If `role` returns the leader's name, write `$ME`, or list the replicas' own "
-        "names in order. The fault target `leader` and the client mode `leader` use this key.",
+        description="The value that the client's `role` method or HTTP operation returns for the leader (primary), such as "
+        "`leader` or `true`. If `role` returns the leader's name, write `$ME`, or list the replicas' own names in order. "
+        "It identifies the `leader` for faults and clients.",
     )
     role_port: Ports | None = Field(
         default=None,
@@ -269,8 +268,8 @@ class Description(DescriptionPart):
     )
     delivery: Literal["exactly-once", "at-least-once"] = Field(
         default="exactly-once",
-        description="What a queue promises. With `at-least-once`, duplicates and order are only measured, while lost "
-        "elements and values from nowhere are violations. With `exactly-once`, the queue must be linearizable.",
+        description="What a queue promises. With `at-least-once`, duplicates and order are only measured. With "
+        "`exactly-once`, the queue must be linearizable.",
     )
     converges: bool = Field(
         default=True,
@@ -279,8 +278,8 @@ class Description(DescriptionPart):
     cache_seconds: float = Field(
         default=0.0,
         ge=0,
-        description="The time to live of the system's caches. If it is longer than `recovery_seconds`, a replica that still "
-        "lacks a write makes the verdict `unknown` instead.",
+        description="The time to live of the system's caches. If it is longer than `recovery_seconds`, a replica that "
+        "still lacks a write makes the verdict `unknown`.",
     )
     options: dict[str, Any] = Field(
         default={},

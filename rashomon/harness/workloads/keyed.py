@@ -88,7 +88,7 @@ class KeyedOptions(WorkloadOptions):
     odd_values: Share = Field(
         default=0.1,
         description="The fraction of written values that are edge cases, such as Unicode strings, nested JSON and integers "
-        "above 2^53. Any fraction above 0 also enables empty values such as `0` and `\"\"`. For external systems, the "
+        'above 2^53. Any fraction above 0 also enables empty values such as `0` and `""`. For external systems, the '
         "default is 0.",
     )
     near_values: Share = Field(

@@ -108,15 +108,9 @@ class CommandOperation(CommandRequest):
         description="As in [`http`](#httpoperations). Every operation but `role` needs these responses, because an exit "
         "code proves nothing.",
     )
-    missing: list[CommandResponse] = Field(
-        default=[], description="As in [`http`](#httpoperations)."
-    )
-    mismatch: list[CommandResponse] = Field(
-        default=[], description="As in [`http`](#httpoperations)."
-    )
-    refused: list[CommandResponse] = Field(
-        default=[], description="As in [`http`](#httpoperations)."
-    )
+    missing: list[CommandResponse] = Field(default=[], description="As in [`http`](#httpoperations).")
+    mismatch: list[CommandResponse] = Field(default=[], description="As in [`http`](#httpoperations).")
+    refused: list[CommandResponse] = Field(default=[], description="As in [`http`](#httpoperations).")
     create: CommandRequest | None = Field(
         default=None, description="As in [`http`](#httpoperations), with the keys `request`, `session` and `input`."
     )

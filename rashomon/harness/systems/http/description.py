@@ -102,7 +102,7 @@ class HttpDescription(DescriptionPart):
     )
     values: Literal["json", "strings", "base64"] = Field(
         default="json",
-        description="With `strings`, operations send the value 5 as `\"5\"`, and the result `\"5\"` counts as 5. "
+        description='With `strings`, operations send the value 5 as `"5"`, and the result `"5"` counts as 5. '
         "`base64` also encodes the strings that are sent.",
     )
     not_done: list[int] = Field(

@@ -136,8 +136,9 @@ class FlowSettings(DescriptionPart):
         "this value when it sees such work.",
     )
     accept: list[KnownFinding] = Field(
-        default=[], description="[Known findings](../how-to/find-races.md#accept-a-known-finding), which are listed "
-        "but do not fail the run."
+        default=[],
+        description="[Known findings](../how-to/find-races.md#accept-a-known-finding), which are listed "
+        "but do not fail the run.",
     )
     fail_on_errors: bool = Field(
         default=False,

@@ -57,7 +57,7 @@ class HttpOperation(HttpRequest):
     result: str | None = Field(
         default=None,
         description="The path of the result in the JSON response, such as `data.value`. A number selects an element of an "
-        "array, and `*` every element, so `orders.*.item` is the array of the orders' items. An empty string (`\"\"`) "
+        'array, and `*` every element, so `orders.*.item` is the array of the orders\' items. An empty string (`""`) '
         "selects the whole response, and `{key}` a field that is named after the key. An operation that returns a value "
         "needs this key, but for `cas` and `contains`, `results` is enough.",
     )

@@ -131,9 +131,7 @@ class HttpRequest(DescriptionPart):
         default={},
         description="The [files](#files) of a multipart form, by field, such as `{photo: cat.png}`. A list repeats its field.",
     )
-    body_file: FilePath | None = Field(
-        default=None, description="A file that is sent as the whole body."
-    )
+    body_file: FilePath | None = Field(default=None, description="A file that is sent as the whole body.")
     headers: Headers = Field(
         default={},
         description="Additional headers, which override those in `http.headers`, such as "
