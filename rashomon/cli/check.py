@@ -71,7 +71,7 @@ codecs.register_error(_ESCAPED, _escape)
               "For the model `revisions`, this is the initial revision. Default: 1.")  # fmt: skip
 @click.option("--gaps", is_flag=True, help="For the model `revisions`: allow the store to skip revision numbers.")
 @click.option("--nil-is-unknown", is_flag=True,
-              help="For Jepsen's formats: ignore reads that return nil, as Knossos does.")  # fmt: skip
+              help="For Jepsen's formats: ignore reads that return nil, as Knossos does. This can hide lost data.")  # fmt: skip
 @click.option("--means", multiple=True, metavar="TEXT=MEANING",
               help="What a result or an error stands for: `null` or `fail`, as in NOT_FOUND=null. `*` matches any text. "
               "Can be repeated.")  # fmt: skip

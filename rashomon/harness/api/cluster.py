@@ -52,8 +52,9 @@ def cluster(
     - `options`: the options of the system, such as `{"replication": "async"}`, and its seeded `bugs`.
     - `workload`: a name such as `queue`, or a name with options such as `{"register": {"cas": 0}}`. The workload
       determines the functions that clients can call, the checkers, and the operations of `InteractiveCluster.workload`.
-    - `replicas`, `cluster`, `seed`, `clients`, `checks`, `require`, `recovery_seconds`: the same as the campaign keys
-      with these names.
+    - `seed`: determines the workload's operations and the random choices of faults.
+    - `replicas`, `cluster`, `clients`, `checks`, `require`, `recovery_seconds`: the same as the campaign keys with
+      these names.
     - `check_client`: whether to check the client of a new or changed system description, as `rashomon run` does.
     - `name`: the name of the run in reports and in the name of its directory.
     - `results`: the directory that the run directory is written to.

@@ -16,9 +16,7 @@ class ScenarioOperation(Spec):
     """One operation of a scenario. If its client is still waiting for an earlier operation, it starts when that one ends."""
 
     at_seconds: float = Field(ge=0, description="When the operation is invoked.")
-    process: int = Field(
-        ge=0, description="The number of the client that sends the operation. A client sends one operation at a time."
-    )
+    process: int = Field(ge=0, description="The number of the client that sends the operation.")
     replica: str = Field(description="The replica to which the operation is sent first, such as `n1`.")
     f: str = Field(
         description="The function of the state machine to call, such as `read` or `write`, or `transaction`."
@@ -81,16 +79,14 @@ class ScenarioSpec(ExtensibleSpec):
     name: str = Field(
         default="scenario",
         max_length=80,
-        description="A short description of the scenario, at most 80 characters. It becomes part of the case name.",
+        description="A part of the case name, of at most 80 characters.",
     )
     operations: list[ScenarioOperation] = Field(
         default_factory=list,
         max_length=MAX_SCENARIO_OPERATIONS,
         description="The operations that the clients send. A scenario in a campaign has no final reads.",
     )
-    faults: list[ScenarioFault] = Field(
-        default_factory=list, max_length=10_000, description="The faults to inject, each with its start and end time."
-    )
+    faults: list[ScenarioFault] = Field(default_factory=list, max_length=10_000, description="The faults to inject.")
     messages: dict[str, Annotated[str, Field(pattern=r"^(lost|on time|(late|duplicated)( \d{1,6}(\.\d+)?)?)$")]] = (
         Field(
             default_factory=dict,
@@ -107,7 +103,7 @@ class ScenarioSpec(ExtensibleSpec):
     )
     point: PointSpec | None = Field(
         default=None,
-        description="What the scenario demonstrates, and the events that show it. The point never changes the verdict.",
+        description="What the scenario demonstrates. The point never changes the verdict.",
     )
     backs_off_like_workload: bool = Field(
         default=False,

@@ -49,7 +49,7 @@ class Assertion(ServiceCommand):
     )
     retry: bool = Field(
         default=True,
-        description="Whether a failed assertion is repeated until `recovery_seconds` end. Set it to `false` if the command "
+        description="Whether a failed assertion is repeated until `recovery_seconds` end. Use `false` if the command "
         "itself waits for the system.",
     )
 

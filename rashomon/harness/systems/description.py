@@ -109,8 +109,8 @@ class Description(DescriptionPart):
     )
     after_each_start: str = Field(
         default="",
-        description="A step that follows every start of a replica in `start`, such as one that unseals it. `init` "
-        "takes it from the start line `after each start:`.",
+        description="A step that follows every start of a replica in `start`. `init` takes it from the start line `after "
+        "each start:`.",
     )
     start_together: bool = Field(
         default=False,
@@ -128,8 +128,8 @@ class Description(DescriptionPart):
     )
     env_file: str = Field(
         default="",
-        description="A file with lines of the form `NAME=value`, such as `.env`, whose variables the commands of "
-        "`start` get. It is read at every start, and never copied.",
+        description="A file with lines of the form `NAME=value`, such as `.env`, whose variables the commands of `start` "
+        "get. It is never copied.",
     )
     passwords: dict[str, Annotated[str, Field(pattern=r".:\d+:\d+$")]] = Field(
         default={},
@@ -285,8 +285,8 @@ class Description(DescriptionPart):
         default={},
         description="The system's options and their default values. A campaign overrides them with `systems: [{my.yaml: "
         "{quick: true}}]`. Scripts get each option as an environment variable (`$quick`), HTTP requests as a placeholder "
-        "(`{quick}`), and a client class in `self.options`. An option called `isolation` names the isolation level of "
-        "transactions. A list reaches a script as JSON.",
+        "(`{quick}`), and a client class in `self.options`. The option `isolation` names the isolation level. A list "
+        "reaches a script as JSON.",
     )
     search_options: dict[str, Any] = Field(
         default={},

@@ -174,13 +174,12 @@ class CommandDescription(DescriptionPart):
     )
     chooses_server: bool = Field(
         default=False,
-        description="Whether the program may contact other replicas than the client's, for example to follow a redirect, "
-        "or when that replica fails.",
+        description="Whether the program may contact other replicas than the client's, for example to follow a redirect.",
     )
     image_of: str = Field(
         default="",
-        description="The `compose` service whose image has the program. Commands then run with the files, the variables and "
-        "the working directory of that service, but without its volumes. Without root, this needs Linux 5.11.",
+        description="The `compose` service whose image has the program. Commands then run with the files, the variables "
+        "and the working directory of that service, but without its volumes.",
     )
     prompt: str = Field(
         default="",
