@@ -91,21 +91,23 @@ def test_a_short_search_tells_the_primary_from_its_standby(trial):
 
 def test_a_violation_in_a_scene_is_a_finding_that_can_be_accepted(trial):
     def run_until(text, **keys):
-        """Play scenes for longer and longer, because a busy machine needs more time to reach the write skew."""
+        """Play scenes for longer and longer, because a busy machine needs more time to reach the bug."""
         results = (
             run(trial, workloads={"list-append": {"scene_seconds": seconds}}, **keys) for seconds in (10, 40, 160)
         )
         return next((code, output) for code, output in results if code or text in output)
 
-    description = {"start": LINES[:3], "sql": {"url": URL}, "levels": {"serializable": "serializable"}}
+    # The bug is planted, because the bugs of PostgreSQL itself depend on its minor version. Only scenes delete rows.
+    sql = {"url": URL, "after_create": "CREATE RULE keeps_rows AS ON DELETE TO {table} DO INSTEAD NOTHING"}
+    description = {"start": LINES[:3], "sql": sql, "levels": {"serializable": "serializable"}}
     (trial.place / "store.yaml").write_text(json.dumps(description))
     code, output = run_until("a scene with")
-    assert code == 1 and "a scene with `ignored insert` at serializable" in output, output
-    assert "BEGIN ISOLATION LEVEL SERIALIZABLE;" in output.partition("T1 T2")[2], output
-    (script,) = trial.place.glob("results/short/*/serializable-ignored-insert.sql")
+    assert code == 1 and "a scene with `delete` at serializable" in output, output
+    assert re.search(r"T1 BEGIN ISOLATION LEVEL SERIALIZABLE; .*DELETE .* 0 rows affected", output), output
+    (script,) = trial.place.glob("results/short/*/serializable-delete.sql")
     assert '<table class="scene">' in script.with_name("report.html").read_text()
 
-    accept = [{"isolation": "serializable", "statements": ["ignored insert"], "reason": "known bug"}]
+    accept = [{"isolation": "serializable", "statements": ["delete"], "reason": "known bug"}]
     code, output = run_until("accepted: 1 finding", accept=accept)
     assert code == 0, output
 

@@ -11,6 +11,7 @@ import tempfile
 from contextlib import ExitStack, closing
 from itertools import takewhile
 from pathlib import Path
+from urllib.parse import quote
 
 import psycopg
 import pytest
@@ -88,18 +89,52 @@ def test_postgresql_prevents_what_is_published(postgresql, tmp_path, monkeypatch
     assert tables(postgresql) == ["kv"]
 
 
-@pytest.mark.long
-def test_the_script_of_the_write_skew_in_postgresql_has_the_same_results_in_psql(postgresql):
-    database = make_system(url(postgresql))
-    with make_cluster("local", 1, database) as cluster:
+def allows_write_skew_with_ignored_insert(admin):
+    """Play the bug that PostgreSQL 15.18 has at serializable, and that 15.20 no longer has."""
+    with psycopg.connect(url(admin, f"app:{quote(PASSWORD, safe='')}")) as first:
+        admin.execute(
+            "CREATE TABLE skew (id text PRIMARY KEY); INSERT INTO skew VALUES ('x'); GRANT ALL ON skew TO app"
+        )
+        first.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
+        try:
+            with first.transaction():
+                first.execute("INSERT INTO skew VALUES ('x') ON CONFLICT DO NOTHING")
+                admin.execute("BEGIN ISOLATION LEVEL SERIALIZABLE; DELETE FROM skew WHERE id = 'x'; COMMIT")
+                first.execute("INSERT INTO skew VALUES ('x')")
+        except psycopg.errors.SerializationFailure:
+            return False
+        finally:
+            admin.execute("DROP TABLE skew")
+    return True
+
+
+def first_proof_against_serializability(admin, level):
+    with make_cluster("local", 1, make_system(url(admin))) as cluster:
         cluster.begin_run("scenes", seed=0)
-        venue = find_venue(cluster)._replace(level="serializable")
+        venue = find_venue(cluster)._replace(level=level)
         search = SceneSearch(venue, "serializable", 1, lambda: bool(search.report.proofs))
-        (proof,) = search.run(300).proofs
+        return search.run(300).proofs[0]
+
+
+@pytest.mark.long
+def test_the_script_of_the_bug_in_postgresql_has_the_same_results_in_psql(postgresql):
+    if not allows_write_skew_with_ignored_insert(postgresql):
+        pytest.skip("needs PostgreSQL 15.18: this server has the fix")
+    proof = first_proof_against_serializability(postgresql, "serializable")
     assert (proof.anomaly, proof.needs) == ("write skew", ["ignored insert", "delete"])
     assert len(proof.lines) <= 9
     assert proof.repeats == 20
+    assert_same_results_in_psql(postgresql, proof)
 
+
+@pytest.mark.long
+def test_the_script_of_an_anomaly_at_repeatable_read_has_the_same_results_in_psql(postgresql):
+    proof = first_proof_against_serializability(postgresql, "repeatable read")
+    assert proof.repeats == 20
+    assert_same_results_in_psql(postgresql, proof)
+
+
+def assert_same_results_in_psql(postgresql, proof):
     command = ["psql", "--no-psqlrc", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1", url(postgresql, "app")]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "env": {**os.environ, "PGPASSWORD": PASSWORD}}
     with ExitStack() as stack:
