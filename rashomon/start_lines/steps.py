@@ -46,8 +46,10 @@ def is_own_process(pid: int) -> bool:
 class Neighbors:
     """Gives one line the files and the processes of some running replicas, with `executables/neighbors.py`."""
 
-    def __init__(self, children: Children, replicas: Collection[str], sync: Callable[[], None] = lambda: None) -> None:
-        """`sync` is called when the line syncs a replica's file, or a whole file system."""
+    def __init__(
+        self, children: Children, replicas: Collection[str], sync: Callable[..., None] = lambda *_: None
+    ) -> None:
+        """`sync` gets the replica and the path of a file that the line syncs, or no arguments for a whole file system."""
         self.signalled: set[str] = set()
         """The replicas to which the line has sent a signal."""
         self.usage: ReplicaUsage | None = None if replicas else ReplicaUsage({}, "", False)
@@ -87,8 +89,8 @@ class Neighbors:
         """Carry out the signals and syncs for which the line waits."""
         with suppress(BlockingIOError):
             while not isinstance(message := json.loads(self._socket.recv(MAX_MESSAGE_BYTES)), dict):
-                if message == SYNC:
-                    self._sync()
+                if message[0] == SYNC:
+                    self._sync(*message[1:])
                 else:
                     self._signal(*message)
                 self._socket.send(b".")

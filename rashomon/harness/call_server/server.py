@@ -232,8 +232,10 @@ class CallServer:
         match request:
             case {"request": "track", "location": location}:
                 log.location = files.FileLocation(**location)
-            case {"request": "sync"}:
+            case {"request": "sync", "path": ""}:
                 log.sync_all()
+            case {"request": "sync", "path": path}:
+                log.sync_path(path)
             case {"request": "take", "since": since}:
                 return log.failure, log.take(since)
             case {"request": "clear"}:

@@ -286,6 +286,16 @@ class UndoLog:
             entry.catch_up(caller=0)
             entry.file.sync()
 
+    def sync_path(self, path: str) -> None:
+        """Handle a sync that another program has made. If the replica has just moved the file, all its files are synced."""
+        for tid in self._processes():
+            with suppress(OSError):
+                if entry := self._known_entry(0, os.stat(f"/proc/{tid}/root{path}")):
+                    entry.file.sync()
+                self._flush_cache()
+                return
+        self.sync_all()
+
     def _fail_sync(self, call: SuspendedCall) -> None:
         if call.number not in (Syscall.FSYNC, Syscall.FDATASYNC):
             return

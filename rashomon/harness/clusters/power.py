@@ -55,8 +55,9 @@ class ReplicaLog(NamedTuple):
     def track(self, location: Mapping[str, Any]) -> None:
         self.server.request("track", replica=self.replica, location=location)
 
-    def sync(self) -> None:
-        self.server.request("sync", replica=self.replica)
+    def sync(self, path: str) -> None:
+        """Count the file that the replica sees at `path` as synced, or all files if `path` is empty."""
+        self.server.request("sync", replica=self.replica, path=path)
 
     def clear(self) -> None:
         self.server.request("clear", replica=self.replica)

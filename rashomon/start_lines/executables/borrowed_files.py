@@ -136,11 +136,14 @@ class BorrowedFiles:
                 elif self.inode_by_path.get(path) != inode:
                     self._borrow_file(path, replica, version, inode)
 
-    def is_borrowed(self, path: str) -> bool:
-        """Return whether a path of the step is a replica's file, which the step may have linked or renamed."""
+    def owner_of(self, path: str) -> tuple[str, str] | None:
+        """Return the replica to which a file of the step belongs, and its path there. The step may have linked or renamed it."""
         with suppress(OSError):
-            return Path(self._layer + path).lstat().st_ino in self.inode_by_path.values()
-        return False
+            inode = Path(self._layer + path).lstat().st_ino
+            for original, borrowed_inode in self.inode_by_path.items():
+                if borrowed_inode == inode:
+                    return self.owner_by_path[original], original
+        return None
 
     def _borrow_directory(self, path: str, version: EntryVersion) -> None:
         if path not in self._directories and not os.path.lexists(path):

@@ -13,7 +13,8 @@ This file runs below `inside.py`, and imports only the standard library and its 
     layer       the directory that receives the step's changes
     replicas    the fields of a `ReplicaView` for each replica
     processes   the fields of a `ReplicaProcess` for each of their processes
-    harness     a socket on which this process sends `[PIDFD, SIGNAL]` or `"sync"`, and waits for the harness to do that
+    harness     a socket on which this process sends `[PIDFD, SIGNAL]`, `["sync"]` or `["sync", REPLICA, PATH]`, and waits
+                for the harness to do that
     detach      a file that the harness creates if the line turns out to be a replica. The line then gets its private view back
 
 When the line has ended or is detached, this process sends the fields of its `ReplicaUsage` to the harness.
@@ -193,13 +194,16 @@ class _SharingStep:
             self._note_connection(pid, address, length)
         elif number == self._calls.wait4:
             self._pull()
-        elif self._is_attached and (number in self._calls.whole_syncs or self._is_borrowed(pid, descriptor)):
-            self._ask_harness(SYNC)
+        elif self._is_attached:
+            self._pass_sync(number, pid, descriptor)
         with suppress(FileNotFoundError):
             fcntl.ioctl(self._listener, _SEND, struct.pack("QqiI", identifier, 0, 0, _CONTINUE))
 
-    def _is_borrowed(self, pid: int, descriptor: int) -> bool:
-        return self._files.is_borrowed(os.path.realpath(f"/proc/{pid}/fd/{descriptor}"))
+    def _pass_sync(self, number: int, pid: int, descriptor: int) -> None:
+        if number in self._calls.whole_syncs:
+            self._ask_harness([SYNC])
+        elif owner := self._files.owner_of(os.path.realpath(f"/proc/{pid}/fd/{descriptor}")):
+            self._ask_harness([SYNC, *owner])
 
     def _ask_harness(self, request: object) -> None:
         self._harness.send(json.dumps(request).encode())

@@ -62,6 +62,7 @@ def run_with_kill(path: Path, **options: Any) -> dict[str, Any]:
     [
         ("cat note", False),
         ("touch other; sync other", False),
+        ("sync second", False),
         ("sync note", True),
         ("sync -f .", True),
         ("ln note link; sync link", True),
@@ -72,7 +73,7 @@ def test_a_power_loss_keeps_what_a_later_step_has_synced(tmp_path: Path, step: s
     require_disk_errors()
     path = describe_operated_store(tmp_path, "8001 one", step)
     keys = yaml.safe_load(path.read_text())
-    keys["start"][0]["run"] = 'echo "has: $(cat note)"; echo text >note; ./store 8001 one'
+    keys["start"][0]["run"] = 'echo "has: $(cat note)"; echo text | tee second >note; ./store 8001 one'
     path.write_text(yaml.safe_dump(keys))
     assert run_with_kill(path, power=True)["faults"]["verified"] == 1
     assert ("has: text" in next(tmp_path.rglob("logs/n1.log")).read_text()) == is_kept

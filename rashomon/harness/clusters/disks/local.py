@@ -125,11 +125,11 @@ class LocalDisks:
             self.sync_local_files()
         self.workload_began_at = time.time()
 
-    def sync_local_files(self) -> None:
-        """Count all files of the local replicas as synced."""
-        for disk in self._disks.values():
-            if isinstance(disk.files, LocalFiles) and disk.files.log:
-                disk.files.log.sync()
+    def sync_local_files(self, owner: str = "", path: str = "") -> None:
+        """Count one file of a local replica as synced, or all files of all local replicas."""
+        for replica, disk in self._disks.items():
+            if owner in ("", replica) and isinstance(disk.files, LocalFiles) and disk.files.log:
+                disk.files.log.sync(path)
 
     def after_erasing(self, replica: str) -> None:
         if disk := self._disks.get(replica):
