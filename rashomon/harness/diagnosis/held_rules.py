@@ -21,8 +21,6 @@ _KEPT = (WRITES_KEPT, DELETES_KEPT)
 class HeldRule:
     name: str
     """The name under which runs store the rule. It must never change. If a count has that name, it must not be zero."""
-    requirement: str
-    """What a run must show."""
     problem: str
     """What is wrong if no run meets the rule."""
     advice: str
@@ -50,41 +48,35 @@ class HeldRule:
 
 EFFECTIVE_FAULT = HeldRule(
     name="effective fault",
-    requirement="The effect of the fault was measured.",
     problem="No such fault had a measurable effect",
     advice="The report of each run shows what was measured",
 )
 COMPARED_REPLICAS = HeldRule(
     name="compared replicas",
     guarantees=_KEPT,
-    requirement="Reads must be current, or the replicas must converge.",
     problem="A replica of this system may lack a write forever, so a loss cannot be proved",
     advice="Test a configuration whose replicas converge",
 )
 EARLIER_WRITE = HeldRule(
     name=counts.WRITES,
-    requirement="A write was acknowledged before the fault ended.",
     problem="No write was acknowledged early enough",
     advice="Let the faults begin later",
 )
 LASTING_WRITE = HeldRule(
     name=counts.LASTING_WRITES,
     guarantees=(WRITES_KEPT,),
-    requirement="A lasting write was acknowledged before the fault ended.",
     problem="The final reads could not have shown the loss of an earlier write",
     advice="Let the faults begin later. If the workload overwrites its keys, set its option `single_write`",
 )
 LASTING_DELETE = HeldRule(
     name=counts.LASTING_DELETES,
     guarantees=(DELETES_KEPT,),
-    requirement="A key was deleted before the fault ended, stayed deleted, and was read after healing.",
     problem="No key was deleted early enough",
     advice="The client needs a `delete`, and a campaign needs the option `delete` of `register`",
 )
 LATER_READ = HeldRule(
     name=counts.LATER_READS,
     guarantees=(READS_CURRENT,),
-    requirement="A read succeeded after the fault began.",
     problem="No read succeeded at a time when it could have been stale",
     advice="Raise `duration_seconds`, or the weight of reads",
 )
@@ -92,7 +84,6 @@ CUT_OFF_READ = HeldRule(
     name="cut-off read",
     guarantees=(READS_CURRENT,),
     kinds=(NETWORK, PAUSE),
-    requirement="If a write succeeded on one side, a read of its key went to the other side.",
     problem="No read of a newly written key went to a cut-off replica",
     advice="Let the faults last longer, and set `clients.dedicated_readers`",
 )
@@ -101,7 +92,6 @@ ALL_DOWN = HeldRule(
     guarantees=_KEPT,
     kinds=(CRASH, POWER_LOSS),
     scope="schedule",
-    requirement="All replicas, or all containers of another service, were down at the same time, after these changes.",
     problem="Some replica always stayed up, and could have restored the data",
     advice="Let a search run longer, or add a `kill` with `target: all`",
 )
@@ -109,15 +99,13 @@ TRACKED_FILES = HeldRule(
     name="tracked files",
     kinds=(POWER_LOSS,),
     state="unknown",
-    requirement="The power loss found no data in a file whose syncs cannot be tracked.",
     problem="The power loss could not roll back the files with the data",
-    advice="The run's notes say why. Keep the data in the replica's directory, without direct I/O or memory mappings",
+    advice="The run's notes say why. Keep the data in the replica's directory or volume",
 )
 REACHED_DATA = HeldRule(
     name="reached data",
     kinds=(POWER_LOSS,),
     state="unknown",
-    requirement="A power loss reached tracked files that had changed with the writes, other than files of log messages.",
     problem="The power loss found no file that had changed with the writes",
     advice="Turn on persistence, and keep the data in the replica's directory or volume",
 )
@@ -126,7 +114,6 @@ NO_LATER_RESTART = HeldRule(
     guarantees=(REPLICAS_RECOVER,),
     state="unknown",
     scope="schedule",
-    requirement="No other fault restarted or replaced a replica afterwards.",
     problem="A later restart may have caused the recovery",
     advice="Let a search run longer, or add a run without that restart",
 )
@@ -134,7 +121,6 @@ HEALED = HeldRule(
     name="healed",
     guarantees=(REPLICAS_RECOVER,),
     state="unknown",
-    requirement="The healing of the fault did not fail.",
     problem="The fault could not be healed",
     advice="The run's report has the error",
 )
@@ -143,7 +129,6 @@ OWN_REPLICA = HeldRule(
     guarantees=(REPLICAS_RECOVER,),
     state="unknown",
     scope="system",
-    requirement="In all runs, the client used only the replica that it was given.",
     problem="The client also uses other replicas than the given one, which would hide a replica that never recovers",
     advice="Make it use a single server, if each replica can serve all keys",
 )
@@ -152,7 +137,6 @@ PLAIN_READS = HeldRule(
     guarantees=(REPLICAS_RECOVER, READS_CURRENT),
     state="unknown",
     scope="system",
-    requirement="In all runs, the client neither retried reads that found nothing, nor used other keys for each replica.",
     problem="The client's reads could hide a stale replica",
     advice="The notes of a run say how to fix the client",
 )
@@ -160,28 +144,24 @@ NO_CLIENT_STATE = HeldRule(
     name="no client state",
     state="unknown",
     scope="system",
-    requirement="In all runs, the clients shared no keys or values.",
     problem="The clients share keys or values, which could stand in for lost data",
     advice="Create that state in `connect`",
 )
 DECLARED_MODEL = HeldRule(
     name="declared model",
     state="unknown",
-    requirement="The model declares its `changes` and `observations`.",
     problem="It is unknown whether a change took effect and was observed",
     advice="Declare `changes` and `observations` in the model",
 )
 DECIDED = HeldRule(
     name="decided",
     state="unknown",
-    requirement="The run was complete, and no checker was undecided.",
     problem="The runs with such a fault could not be checked completely",
     advice="Remove the cause, and run again",
 )
 NOT_HIDDEN = HeldRule(
     name="not hidden",
     state="unknown",
-    requirement="No finding of the run violates the guarantee, or could have hidden a violation.",
     problem="A finding of the same run could have hidden a violation",
     advice="Fix the findings first",
 )
@@ -189,7 +169,6 @@ NO_DOUBTFUL_RETURN = HeldRule(
     name="no doubtful return",
     guarantees=(WRITES_KEPT,),
     state="unknown",
-    requirement="With `consistency: eventual`, no key has returned to a value that its writer had replaced.",
     problem="A key returned to an older value, which is a conflict if replicas forward requests, and otherwise a lost write",
     advice="Send the requests to replicas that use their own copy",
 )
@@ -197,7 +176,6 @@ ALL_DELIVERED = HeldRule(
     name="all delivered",
     guarantees=(WRITES_KEPT,),
     state="unknown",
-    requirement="With `delivery: at-least-once`, every acknowledged element was dequeued.",
     problem="Elements are missing that dequeues with an unknown outcome may have taken",
     advice="Let a search run longer, or set the option `dequeue: 0` of `queue`, so that only the drain dequeues",
 )

@@ -368,7 +368,7 @@ def test_untracked_files_are_named():
     run = outage(with_data(), writes=False, power="no data", targets=["n1"])
     finished(outage(run, writes=False, power="untracked", targets=["n2", "n3"]))
     assert explain_shortfall(run.guarantees(), READS, "power loss") == snapshot(
-        "The power loss could not roll back the files with the data (n2/data, n3/data). The run's notes say why. Keep the data in the replica's directory, without direct I/O or memory mappings."
+        "The power loss could not roll back the files with the data (n2/data, n3/data). The run's notes say why. Keep the data in the replica's directory or volume."
     )
     assert run.unmet(WRITES, "power loss") == "all replicas down"  # which a repeat need not meet
     assert "n2/data" in explain_shortfall(run.guarantees(), WRITES, "power loss")

@@ -94,5 +94,4 @@ def test_only_the_habits_of_the_client_affect_other_runs():
 def test_the_texts_of_each_rule_form_sentences():
     words = r"[A-Z][a-z]* [^A-Z].*[^.]"
     for rule in RULES:
-        assert re.fullmatch(rf"{words}\.", rule.requirement)
         assert all(re.fullmatch(words, text) for text in (rule.problem, rule.advice))  # `explain` adds the periods
