@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -20,6 +21,7 @@ from rashomon.cli.options import executor_and_jobs, interruptible, select_cases
 from rashomon.cli.output.analysis_files import write_analysis
 from rashomon.cli.output.ci import (
     announce_exploration,
+    campaign_name,
     publish_blocked,
     publish_exploration,
     stored_proof,
@@ -454,6 +456,7 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
     for earlier in (earlier for earlier in state.earlier_findings if earlier.is_pending):
         finding, tally = earlier.finding, tallies[earlier.finding.subject]
         lines = [describe_recheck(earlier), *stored_proof(finding.folder, finding.sentence, finding.proof)]
+        lines.append(f"run again: {shlex.join(['rashomon', 'explore', campaign_name(campaign)])}")
         heading = f"Earlier finding {earlier.number + 1}: {', '.join(finding.anomalies)}"
         summary.sections.append(_finding_section(heading, lines, finding, tally))
     for number, tally in enumerate(tallies):

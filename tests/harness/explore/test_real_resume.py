@@ -6,6 +6,7 @@ import hashlib
 import json
 from dataclasses import asdict, replace
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 from click.testing import CliRunner
@@ -99,6 +100,9 @@ def test_a_finding_counts_until_enough_repeats_with_effective_faults_are_valid(e
     assert snapshot(
         "Earlier finding 1 (lost write) still counts: it was absent from 2 conclusive repeats, and needs 4 more. In 12 repeats, a fault did not take effect."
     ) in " ".join(output.split())
+    (case,) = ElementTree.parse("results/plan/junit.xml").iterfind(".//testcase[failure][last()]")
+    assert "Earlier finding 1" in case.get("name")
+    assert "run again: rashomon explore plan.yaml" in case.find("failure").text
     Path("serve.sh").write_text("sleep 6000")  # otherwise a system that changes every day would never pass
     assert explore(VALID, "--runs", "3")[1]["exit_code"] == 1
     _, document, output = explore(VALID)
