@@ -49,13 +49,15 @@ run: |
     for replica in $REPLICAS; do mariadb --no-defaults --connect-timeout=2 -h $replica -e "" 2>/dev/null && return; done
     false
   }
-  # After a clean stop of all replicas, an operator has to start a new cluster at the replica with the newest data.
+  # At first, and after a clean stop of all replicas, an operator has to start a new cluster at the replica with the newest data.
   await_cluster() {
-    echo "${START##*:} $ME" > $SHARED/stopped/$ME
+    echo "$1 $ME" > $SHARED/stopped/$ME
     until has_cluster; do
       if [ "$(cat $SHARED/stopped/* | sort -n | sed -n "$COUNT s/.* //p")" = $ME ]; then
-        sed -i 's/safe_to_bootstrap: 0/safe_to_bootstrap: 1/' data/grastate.dat
-        sync data/grastate.dat
+        if [ -e data/grastate.dat ]; then
+          sed -i 's/safe_to_bootstrap: 0/safe_to_bootstrap: 1/' data/grastate.dat
+          sync data/grastate.dat
+        fi
         START="$START --wsrep-new-cluster"
         break
       fi
@@ -70,9 +72,11 @@ run: |
     rm -f $SHARED/stopped/$ME  # the replica may have been killed while it waited
     if [ -e data/grastate.dat ]; then
       START=$(galera_recovery --defaults-file=$PWD/my.cnf)  # the last transaction that this replica has
-      [ -e data/gvwstate.dat ] || await_cluster  # a clean stop removes that file
-    elif [ $ME = n1 ] && ! has_cluster; then
-      START=--wsrep-new-cluster
+      [ -e data/gvwstate.dat ] || await_cluster ${START##*:}  # a clean stop removes that file
+    elif [ $ME = n1 ]; then
+      await_cluster -2  # a new or erased replica ranks below all others, and only n1 has the system tables
+    else
+      await_cluster -3
     fi
     mariadbd --defaults-file=$PWD/my.cnf $START || status=$?
   done

@@ -760,6 +760,24 @@ def test_a_builtin_system_returns_after_a_clean_stop_of_all_replicas(trial: Tria
 
 
 @pytest.mark.long
+@pytest.mark.skipif(not ALL_SYSTEMS, reason="RASHOMON_ALL_SYSTEMS=1 tries all built-in systems")
+@pytest.mark.parametrize("erased", ["n1", "n2"])
+def test_builtin_galera_starts_no_empty_cluster_at_an_erased_replica(trial: Trial, erased: str) -> None:
+    campaign = f"""
+        systems: galera
+        replicas: 3
+        duration_seconds: 20
+        workloads: register
+        faults:
+          erased while all are stopped:
+            - restart: {{target: all, rolling: false, at_seconds: [2], for_seconds: 12}}
+            - wipe: {{target: {erased}, at_seconds: [12], for_seconds: 1}}
+    """
+    run_builtin_system(trial, campaign)
+    assert trial.outcome()["faults"]["verified"] == 2
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("system", ["etcd", "redis"])
 def test_known_bugs_are_found(trial: Trial, system: str) -> None:
     skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml"))
