@@ -29,8 +29,8 @@ final reads deliberately query all replicas.
 To avoid false alarms, the checkers skip keys to which a value was written twice, and indeterminate writes that were
 never read.
 
-The causal past of an operation is stored as a vector clock. A check takes time proportional to the number of operations
-times the number of sessions that write.
+The causal past of an operation is a bit mask of writes, which is kept only until its last effect has been checked. Vector
+clocks would grow with the number of sessions, and each timeout starts a session.
 
 Statistics: `operations`, `sessions`, `reads`, `seen` (reads whose write is known), `broken` (violations), `skipped`
 (keys).
@@ -38,11 +38,11 @@ Statistics: `operations`, `sessions`, `reads`, `seen` (reads whose write is know
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections import deque
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections import Counter, deque
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
+from heapq import heappop, heappush
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.anomalies import Anomaly
@@ -80,48 +80,51 @@ from rashomon.harness.history.operations import (
     indexed,
     last_return_ns,
     pair_events,
+    precedes,
 )
 from rashomon.harness.history.values import show, single_line
 
 _MINIMIZED = ("overwritten in its past", "replicas disagree", "causal cycle")
+_MAX_MINIMIZED_OPERATIONS = 40
+"""Minimizing takes cubic time. A longer proof is already a shortest causal path."""
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class CausalOperation:
     """An operation in the causality graph."""
 
     operation: HistoryOperation
     session: int
-    number: int
-    """The position of the operation in its session, starting at 1."""
     read: Any = NO_VALUE
     written: Any = NO_VALUE
     previous: CausalOperation | None = None
     """The previous operation of the same session."""
     source: CausalOperation | None = None
     """The write whose value this operation read."""
-    clock: list[int] = field(default_factory=list)
-    """The vector clock of this operation.
-
-    For each other session that writes, it holds the number of that session's operations that causally precede this
-    operation. Consecutive nodes with equal clocks share one list, so the list must not be modified in place.
-    """
+    rank: int = 0
+    """The position of the operation in a topological order."""
+    effects: list[CausalOperation] = field(default_factory=list)
+    """The immediate causal successors."""
 
     @property
     def key(self) -> str:
         return self.operation.key
 
-    def causes(self) -> list[tuple[CausalOperation, int]]:
-        """Return the immediate causal predecessors, each with its distance: 0 within the same session, and 1 otherwise."""
-        previous = [] if self.previous is None else [(self.previous, 0)]
-        return previous if self.source is None else [*previous, (self.source, 1)]
+    @property
+    def causes(self) -> list[CausalOperation]:
+        """The immediate causal predecessors."""
+        return [cause for cause in (self.previous, self.source) if cause is not None]
+
+    @property
+    def origin(self) -> _Write | None:
+        """The write that this operation has seen. None if it is not a read, or if no write explains it."""
+        return self.key if self.read is None else self.source
 
 
-class _SessionWrites(NamedTuple):
-    """The writes of one session to one key, in session order."""
-
-    numbers: list[int]
-    nodes: list[CausalOperation]
+_Write = CausalOperation | str
+"""A write, or a key, which stands for a write of null that precedes all operations."""
+_WriteOrder = dict[CausalOperation, dict[CausalOperation, CausalOperation]]
+"""For each write, the writes that must precede it, each with the read that shows this order."""
 
 
 class CausalGraph:
@@ -137,19 +140,11 @@ class CausalGraph:
         """
         self.sessions = 0
         self._writes_by_value: dict[tuple[str, Hashable], CausalOperation] = {}
-        self._effects: dict[CausalOperation, list[tuple[CausalOperation, int]]] = {}
         self._add_nodes(record, final_from)
         self._find_sources(record)
-        self._columns: dict[int, int] = {}
-        """Maps each session that writes to its index in the vector clocks."""
-        self._writes: dict[str, dict[int, _SessionWrites]] = {}
-        """The writes, grouped by key and then by session."""
         for node in self.nodes:
-            if node.written is not NO_VALUE:
-                self._columns.setdefault(node.session, len(self._columns))
-                writes = self._writes.setdefault(node.key, {}).setdefault(node.session, _SessionWrites([], []))
-                writes.numbers.append(node.number)
-                writes.nodes.append(node)
+            for cause in node.causes:
+                cause.effects.append(node)
 
     def _add_nodes(self, record: PairedOperations, final_from: float) -> None:
         values_read = {
@@ -165,9 +160,9 @@ class CausalGraph:
             previous = latest_by_process.get(operation.process) if operation.began < final_from else None
             if previous is None:
                 self.sessions += 1
-                node = CausalOperation(operation, self.sessions, 1)
+                node = CausalOperation(operation, self.sessions)
             else:
-                node = CausalOperation(operation, previous.session, previous.number + 1, previous=previous)
+                node = CausalOperation(operation, previous.session, previous=previous)
             if operation.type == "ok":
                 latest_by_process[operation.process] = node
             else:
@@ -184,68 +179,98 @@ class CausalGraph:
             if node.read is NO_VALUE or node.read is None:
                 continue
             source, write = self._writes_by_value.get((node.key, node.read)), failed.get((node.key, node.read))
+            if source is not None and not precedes(node.operation, source.operation):
+                node.source = None if source is node else source
+                continue
             observation = f"{_describe(node)} by {returned(node.operation)}"
             problem = problem_of_origin(
                 node.operation, None if source is None else source.operation, write, observation
             )
-            if problem is not None:
-                proof = [node.operation, write if source is None else source.operation]
-                self.unexplained.append((*problem, node, [operation for operation in proof if operation is not None]))
-            elif source is not node:
-                node.source = source
+            assert problem is not None
+            proof = [node.operation, write if source is None else source.operation]
+            self.unexplained.append((*problem, node, [operation for operation in proof if operation is not None]))
 
-    def effects(self, node: CausalOperation) -> list[tuple[CausalOperation, int]]:
-        """Return the immediate causal successors of a node, each with its distance: 0 within the same session, and 1
-        otherwise.
-        """
-        if not self._effects:
-            for effect in self.nodes:
-                for cause, distance in effect.causes():
-                    self._effects.setdefault(cause, []).append((effect, distance))
-        return self._effects.get(node, [])
-
-    def sorted(
-        self, earlier: Mapping[CausalOperation, Sequence[CausalOperation]] | None = None
-    ) -> list[CausalOperation]:
-        """Return the nodes in topological order. `earlier` maps a node to additional nodes that must precede it.
+    def sort(self, budget: Budget, earlier: _WriteOrder | None = None) -> None:
+        """Sort the nodes topologically, and otherwise by their calls. `earlier` has additional predecessors of nodes.
 
         Raises `graphlib.CycleError` if the graph has a cycle.
         """
         sorter: TopologicalSorter[CausalOperation] = TopologicalSorter()
+        for node in budget.checking(self.nodes):
+            sorter.add(node, *node.causes, *((earlier or {}).get(node, ())))
+        sorter.prepare()
+        ready: list[tuple[int, int, CausalOperation]] = []
+        for rank in budget.checking(range(len(self.nodes))):
+            for node in sorter.get_ready():
+                heappush(ready, (node.operation.began, node.operation.index, node))
+            node = self.nodes[rank] = heappop(ready)[-1]
+            node.rank = rank
+            sorter.done(node)
+
+    def overwritten_reads(self, budget: Budget) -> Iterator[CausalOperation]:
+        """Yield the reads whose value was overwritten in their causal past. The nodes must be sorted."""
+        latest_by_key: dict[str, _Write] = {}
+        bit_by_write: dict[_Write, int] = {}
+        """The writes that were read after a later write in the sorted order. No other write needs to be tracked."""
         for node in self.nodes:
-            sorter.add(node, *(cause for cause, _ in node.causes()), *((earlier or {}).get(node, ())))
-        return list(sorter.static_order())
+            if node.origin not in (None, latest_by_key.get(node.key, node.key)):
+                bit_by_write.setdefault(node.origin, len(bit_by_write))
+            if node.written is not NO_VALUE:
+                latest_by_key[node.key] = node
+        for node, visible in self._visible_writes(bit_by_write, budget, reads_replace=False):
+            if node.origin in bit_by_write and not visible >> bit_by_write[node.origin] & 1:
+                yield node
 
-    def set_clocks(self, nodes: Iterable[CausalOperation], budget: Budget) -> None:
-        """Compute the vector clocks. `nodes` must be in topological order."""
-        empty = [0] * len(self._columns)
-        for node in nodes:
-            budget.check()
-            node.clock = empty if node.previous is None else node.previous.clock
-            source = node.source
-            if source is None or source.session == node.session or self.is_cause(source, node):
-                continue  # the clock already covers the source's causal past
-            node.clock = list(map(max, node.clock, source.clock))
-            node.clock[self._columns[source.session]] = source.number
+    def write_order(self, budget: Budget) -> _WriteOrder:
+        """Return the order of writes that the reads require.
 
-    def is_cause(self, write: CausalOperation, node: CausalOperation) -> bool:
-        """Return whether `write` causally precedes `node`."""
-        if write.session == node.session:
-            return write.number < node.number
-        return node.clock[self._columns[write.session]] >= write.number
-
-    def other_writes(self, node: CausalOperation) -> list[CausalOperation]:
-        """Return each session's last write to the node's key within the node's causal past.
-
-        The write whose value the node read is omitted.
+        Pairs that follow from other pairs and the causal order may be omitted. The nodes must be sorted.
         """
-        last_writes = []
-        for session, writes in self._writes.get(node.key, {}).items():
-            known = node.number - 1 if session == node.session else node.clock[self._columns[session]]
-            index = bisect_right(writes.numbers, known)
-            if index and writes.nodes[index - 1] is not node.source:
-                last_writes.append(writes.nodes[index - 1])
-        return last_writes
+        writes = [node for node in self.nodes if node.written is not NO_VALUE]
+        bit_by_write: dict[_Write, int] = {write: bit for bit, write in enumerate(writes)}
+        earlier: _WriteOrder = {}
+        for node, visible in self._visible_writes(bit_by_write, budget, reads_replace=True):
+            while visible and node.source is not None:
+                bit = visible.bit_length() - 1
+                visible ^= 1 << bit
+                if writes[bit] is not node.source:
+                    earlier.setdefault(node.source, {}).setdefault(writes[bit], node)
+        return earlier
+
+    def _visible_writes(
+        self, bit_by_write: Mapping[_Write, int], budget: Budget, reads_replace: bool
+    ) -> Iterator[tuple[CausalOperation, int]]:
+        """Yield each node with a bit mask of the writes to its key that are in its causal past, and not replaced there.
+
+        A write replaces the writes that are visible to it. With `reads_replace`, a read replaces all but its source.
+        """
+        mask_by_key = {key: 1 << bit for key, bit in bit_by_write.items() if isinstance(key, str)}
+        initial = sum(mask_by_key.values())
+        masks_by_node: dict[CausalOperation, tuple[int, int]] = {}
+        visited_effects: Counter[CausalOperation] = Counter()
+        for node in self.nodes:
+            budget.check()
+            past = initial
+            replaced = 0
+            for cause in node.causes:
+                past_of_cause, replaced_in_cause = masks_by_node[cause]
+                past |= past_of_cause
+                replaced |= replaced_in_cause
+                visited_effects[cause] += 1
+                if visited_effects[cause] == len(cause.effects):
+                    del masks_by_node[cause], visited_effects[cause]
+            visible = (past ^ replaced) & mask_by_key.get(node.key, 0)
+            yield node, visible
+            if node.written is not NO_VALUE:
+                replaced |= visible
+            elif reads_replace and node.source is not None:
+                replaced |= visible & ~(1 << bit_by_write[node.source])
+            if node in bit_by_write:
+                mask = 1 << bit_by_write[node]
+                past |= mask
+                mask_by_key[node.key] = mask_by_key.get(node.key, 0) | mask
+            if node.effects:
+                masks_by_node[node] = past, replaced
 
 
 class Causal(Checker):
@@ -306,26 +331,20 @@ class Causal(Checker):
             self._broken += 1
             self._add(anomaly, sentence, node.key, proof)
         try:
-            nodes = graph.sorted()
+            graph.sort(budget)
         except CycleError as error:
             self._add_cycle(error.args[1][:-1])
             return
-        graph.set_clocks(nodes, budget)
         self._check_reads(graph, budget)
 
     def _check_reads(self, graph: CausalGraph, budget: Budget) -> None:
         keys: set[str] = set()
         """The keys that already have a finding. Each key gets at most one."""
-        for node in graph.nodes:
-            budget.check()
-            if node.read is NO_VALUE or (node.read is not None and node.source is None):
-                continue
-            others = graph.other_writes(node)
-            if any(node.source is None or graph.is_cause(node.source, other) for other in others):
-                self._broken += 1
-                if node.key not in keys and len(self._findings) < MAX_FINDINGS:
-                    keys.add(node.key)
-                    self._add_overwritten(graph, node)
+        for read in graph.overwritten_reads(budget):
+            self._broken += 1
+            if read.key not in keys and len(self._findings) < MAX_FINDINGS:
+                keys.add(read.key)
+                self._add_overwritten(read)
 
     # ---- findings
 
@@ -340,14 +359,17 @@ class Causal(Checker):
         if len(self._findings) >= MAX_FINDINGS:
             return
         operations = in_call_order(indexed(proof).values())
-        if self._minimize and anomaly in _MINIMIZED:
+        is_too_long = anomaly in _MINIMIZED and len(operations) > _MAX_MINIMIZED_OPERATIONS
+        if self._minimize and anomaly in _MINIMIZED and not is_too_long:
             smaller = self._minimal_finding(anomaly, operations)
             if smaller is not None:
                 self._findings.append(smaller)
                 return
         end = last_return_ns(operations)
         as_json = [operation.as_json() for operation in operations]
-        self._findings.append(Finding(self.name, anomaly, sentence, key, as_json, prefix_end=end, omission=omission))
+        self._findings.append(
+            Finding(self.name, anomaly, sentence, key, as_json, end, not is_too_long, omission=omission)
+        )
 
     def _minimal_finding(self, anomaly: Anomaly, operations: Sequence[HistoryOperation]) -> Finding | None:
         """Return a finding of the same anomaly with fewer operations, or None if all of the operations are needed."""
@@ -373,10 +395,12 @@ class Causal(Checker):
         sentence = "\n".join(lines)
         self._add("causal cycle", sentence, cycle[0].key, [node.operation for node in cycle])
 
-    def _add_overwritten(self, graph: CausalGraph, read: CausalOperation) -> None:
+    def _add_overwritten(self, read: CausalOperation) -> None:
         """Add a finding for a stale read, using the overwriting write whose causal path crosses the fewest sessions."""
-        back = _shortest_paths(read, CausalOperation.causes)
-        onward = {} if read.source is None else _shortest_paths(read.source, graph.effects)
+        back = _causal_past(read, since=0 if read.source is None else read.source.rank)
+        onward = {}
+        if read.source is not None:
+            onward = _shortest_paths(read.source, lambda node: filter(back.__contains__, node.effects))
         overwriting = [
             node
             for node in back
@@ -444,46 +468,28 @@ class Convergent(Causal):
         return replace(result, verdict="violation", sentence=sentence, findings=[*self._findings, *result.findings])
 
     def _check_reads(self, graph: CausalGraph, budget: Budget) -> None:
-        earlier: dict[CausalOperation, list[CausalOperation]] = {}
-        """For each write, the writes that must precede it according to the reads."""
-        shown_by: dict[tuple[CausalOperation, CausalOperation], CausalOperation] = {}
-        """For each pair of an earlier and a later write, the read that establishes their order."""
-        for node in graph.nodes:
-            budget.check()
-            if node.source is None:
-                continue
-            for other in graph.other_writes(node):
-                if (other, node.source) not in shown_by and other is not node:
-                    shown_by[other, node.source] = node
-                    earlier.setdefault(node.source, []).append(other)
         super()._check_reads(graph, budget)
         if self._findings:
             return
-        pair = next((pair for pair in shown_by if pair[::-1] in shown_by), None)
-        if pair is not None:
-            self._add_disagreement(list(pair), shown_by)
-            return
+        earlier = graph.write_order(budget)
         try:
-            graph.sorted(earlier)
+            graph.sort(budget, earlier)
         except CycleError as error:
-            self._add_disagreement(error.args[1][:-1], shown_by)
+            self._add_disagreement(error.args[1][:-1], earlier, budget)
 
-    def _add_disagreement(
-        self, cycle: list[CausalOperation], shown_by: dict[tuple[CausalOperation, CausalOperation], CausalOperation]
-    ) -> None:
+    def _add_disagreement(self, cycle: list[CausalOperation], earlier: _WriteOrder, budget: Budget) -> None:
         self._broken += 1
         proof, parts = [], []
-        for node, following in zip(cycle, [*cycle[1:], cycle[0]], strict=True):
-            read = shown_by.get((node, following))
-            if read is not None:
-                path = _path_from(_shortest_paths(read, CausalOperation.causes), node)
+        for node, following, path in _shortened_cycle(cycle, earlier, budget):
+            if path:
+                read = path[-1]
                 proof += [*_without_detours(path), following]
                 value, before = show(written_value(following.operation)), show(written_value(node.operation))
                 parts.append(
                     f"{who(read.operation)} read {value} in {single_line(read.key)}{via(read.operation)} "
                     f"with the write of {before} in its causal past, so {value} must be newer than {before}."
                 )
-            elif node.session != following.session or following is cycle[0]:
+            elif node.session != following.session:
                 proof += [node, following]
         conclusion = "No single order of the writes lets every read return the latest value."
         sentence = "\n".join(["Clients observed concurrent writes in contradictory orders.", *parts, conclusion])
@@ -500,15 +506,51 @@ class _Step(NamedTuple):
     previous: CausalOperation | None
 
 
+def _shortened_cycle(
+    cycle: list[CausalOperation], earlier: _WriteOrder, budget: Budget
+) -> list[tuple[CausalOperation, CausalOperation, list[CausalOperation]]]:
+    """Return the edges of a cycle. An edge that a read shows also has the causal path from its first write to that read.
+
+    Such an edge starts as far back in the cycle as the read's causal past allows.
+    """
+    edges = []
+    since = min(node.rank for node in cycle)
+    end = len(cycle)
+    while end:
+        following = cycle[end % len(cycle)]
+        end -= 1
+        path = []
+        if read := earlier.get(following, {}).get(cycle[end]):
+            budget.check()
+            past = _causal_past(read, since)
+            end = next(
+                index
+                for index, node in enumerate(cycle)
+                if node in past
+                and node not in (read, following)
+                and node.key == read.key
+                and node.written is not NO_VALUE
+            )
+            path = _path_from(past, cycle[end])
+        edges.append((cycle[end], following, path))
+    return edges[::-1]
+
+
+def _causal_past(end: CausalOperation, since: int) -> dict[CausalOperation, _Step]:
+    """Return the shortest paths from `end` back to its causes that have at least the rank `since`."""
+    return _shortest_paths(end, lambda node: (cause for cause in node.causes if cause.rank >= since))
+
+
 def _shortest_paths(
-    start: CausalOperation, neighbors: Callable[[CausalOperation], list[tuple[CausalOperation, int]]]
+    start: CausalOperation, neighbors: Callable[[CausalOperation], Iterable[CausalOperation]]
 ) -> dict[CausalOperation, _Step]:
-    """Return the shortest paths from `start` to all reachable nodes. Each edge has a length of 0 or 1."""
+    """Return the shortest paths from `start` to all reachable nodes. Only the edges between sessions have a length."""
     steps = {start: _Step(0, None)}
     queue = deque([start])
     while queue:
         node = queue.popleft()
-        for neighbor, distance in neighbors(node):
+        for neighbor in neighbors(node):
+            distance = node.session != neighbor.session
             length = steps[node].distance + distance
             if neighbor not in steps or length < steps[neighbor].distance:
                 steps[neighbor] = _Step(length, node)

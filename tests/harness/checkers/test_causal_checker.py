@@ -314,3 +314,20 @@ def test_long_histories_are_checked_in_one_pass() -> None:
     first = next(operation for operation in operations if operation.f == "w")
     late = check("causal", events_of([*operations, first._replace(process=0, f="r")]))
     assert late.verdict == "violation" and len(late.findings[0].operations) <= 6
+
+
+def test_each_timeout_may_begin_a_session() -> None:
+    """Each process reads the previous value and writes the next, so the proof needs all of them."""
+    operations = [Op(0, "w", "x", -1), Op(0, "w", "x", -2), Op(0, "w", "y", 0, "info")]
+    for process in range(1, 60):
+        operations += [Op(process, "r", "y", process - 1), Op(process, "w", "y", process, "info")]
+    assert check("convergent", events_of([*operations, Op(60, "r", "x", -1)])).verdict == "valid"
+    (finding,) = check("causal", events_of([*operations, Op(60, "r", "y", 59), Op(60, "r", "x", -1)])).findings
+    assert len(finding.operations) == len(operations) + 2 and not finding.minimal
+
+
+def test_a_disagreement_is_proved_without_the_writes_that_were_read_in_between() -> None:
+    writes = [Op(process, "w", "x", process) for process in range(1, 60)]
+    reads = [Op(0, "r", "x", write.value) for write in (*writes, writes[0])]
+    (finding,) = check("convergent", events_of([*writes, *reads])).findings
+    assert finding.anomaly == "replicas disagree" and len(finding.operations) == 5
