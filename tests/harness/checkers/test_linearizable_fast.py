@@ -17,6 +17,7 @@ from rashomon.harness.checkers.models.counter import Counter as Counting
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.lock import Lock
 from rashomon.harness.checkers.models.log import Log
+from rashomon.harness.checkers.models.mailbox import Mailbox
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue
 from rashomon.harness.checkers.models.set import Set
@@ -181,6 +182,36 @@ def logged(rng: random.Random, operations: int) -> list[HistoryOperation]:
     return set_positions_by_time(made)
 
 
+def mailed(rng: random.Random, operations: int) -> list[HistoryOperation]:
+    """Make a mailbox from a log, in which some reads become marks."""
+    made = logged(rng, operations)
+    for op in made:
+        if op.f == "append":
+            op.f, op.result = "send", None
+        elif rng.random() < 0.5:
+            op.f, op.value = "mark", rng.randrange(operations)
+            op.result = op.value in op.result if op.type == "ok" else None
+        else:
+            op.f = "list"
+            op.result = [[message, False] for message in op.result] if op.type == "ok" else None
+    return made
+
+
+def held(rng: random.Random, operations: int) -> list[HistoryOperation]:
+    """Make overlapping holds of a lock, most of which end with a release of unknown outcome."""
+    made = []
+    for owner in range((operations + 1) // 2):
+        call = rng.randrange(2 * operations)
+        returned = call + rng.randint(0, operations)
+        made.append(operation(owner, "acquire", owner, True, call, returned))
+        if rng.random() < 0.8:
+            call = returned + rng.randint(-2, 3)
+            is_acknowledged = rng.random() < 0.3
+            outcome = (True, call, call + 1) if is_acknowledged else (None, call)
+            made.append(operation(-1, "release", owner, *outcome))
+    return set_positions_by_time(made)
+
+
 def locked(rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Make a lock. Owners mostly have one operation at a time, and results mostly fit some order of the operations."""
     crashed, tokens = rng.choice([0, 0.15, 0.3]), rng.random() < 0.5
@@ -266,7 +297,9 @@ CASES: dict[str, tuple[Model, Make, float]] = {
     "stack, all popped": (Stack(), nested, 0.0),
     "counter": (Counting(), counted, 0.25),
     "lock": (Lock(), locked, 0.15),
+    "lock, releases time out": (Lock(), held, 0.4),
     "log": (Log(), logged, 0.0),
+    "mailbox": (Mailbox(), mailed, 0.0),
     "write-once": (WriteOnce(), once, 0.0),
     "set by element": (Set(), elements, 1.0),
     "growing set": (Set(), growing, 0.0),
@@ -328,6 +361,17 @@ def test_findings_prove_what_they_say(case: str) -> None:
             if finding.anomaly != "no order":
                 assert not linearizable(proof, model), f"seed {seed}, history {number}: {finding.sentence}"
     assert found > 10
+
+
+def test_overlapping_acquires_whose_releases_time_out_need_no_search() -> None:
+    history = [
+        at(0, "acquire", "ann", True, 0, 2),
+        at(1, "acquire", "bob", True, 1, 5),
+        at(0, "release", "ann", None, 3, None),
+        at(1, "release", "bob", None, 6, None),
+    ]
+    result = decide_fast(set_positions_by_time(history), Lock(), budget())
+    assert result is not None and result.linearizable
 
 
 def only_finding(model: Model, *history: HistoryOperation) -> Finding:

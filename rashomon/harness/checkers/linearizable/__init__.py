@@ -29,7 +29,7 @@ of elements read. Unknown outcomes do not slow it down. The algorithm applies un
 - `kv` with append: Every value is put or appended only once. The values are all strings or all arrays of plain values,
   and none is empty. Either no value is a suffix of another, or no value is a prefix of another. There is no `cas` or
   delete. The key starts out missing or as the empty string.
-- `queue`, `stack`, `log`: Every value is inserted only once.
+- `queue`, `stack`, `log`, `mailbox`: Every value is inserted only once.
 - `counter`: All nonzero additions have the same amount. Alternatively, all additions have the same sign, every
   acknowledged addition has its result, and the sums leave no gap that an addition with an unknown outcome could fill.
 - `lock`: Every operation names its owner, and each owner has at most one pending operation.

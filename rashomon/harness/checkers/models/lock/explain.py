@@ -154,8 +154,12 @@ def _wrong_token(violation: Violation) -> Explanation | None:
     without_tokens = [
         replace(operation, result=True) if is_number(operation.result) else operation for operation in violation.known
     ]
-    is_violation = is_contradiction(violation.core, without_tokens, violation.model, violation.budget)
-    return explanation if is_violation is False else None
+    # Each other owner adds a state to the test, and is rarely needed to linearize the core.
+    owners = [operation.value for operation in violation.core]
+    for operations in ([operation for operation in without_tokens if operation.value in owners], without_tokens):
+        if is_contradiction(violation.core, operations, violation.model, violation.budget) is False:
+            return explanation
+    return None
 
 
 def _compare_tokens(

@@ -185,8 +185,8 @@ class _Lock:
         for hold, next_hold in pairwise(holds):
             if hold.release is not None:
                 continue
-            next_may_be_first = next_hold.release is None or next_hold.release.type == "info"
-            if next_may_be_first and next_hold.acquire.began < end_of(hold.acquire):
+            releases = self._unused_releases_of(next_hold) if next_hold.release is None else [next_hold.release]
+            if releases and max(next_hold.acquire.began, releases[-1].began) < end_of(hold.acquire):
                 raise Undecided("it is uncertain which of two owners held the lock last")
             self._use_indeterminate_release(hold, next_hold.acquire)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
+from itertools import pairwise
 
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
@@ -12,11 +13,11 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
     explain_unwritten_value,
 )
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
-from rashomon.harness.checkers.linearizable.explain.values import values_read
+from rashomon.harness.checkers.linearizable.explain.values import project, values_read
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding, in_order, invoked
 from rashomon.harness.checkers.text.describe import returned, via, who
-from rashomon.harness.history.operations import HistoryOperation, begin_of, calls_of, precedes, successes_of, with_value
+from rashomon.harness.history.operations import HistoryOperation, begin_of, calls_of, grouped, precedes, successes_of
 from rashomon.harness.history.values import canonical, first_difference, show
 
 
@@ -46,6 +47,15 @@ class MailboxExplainer(ModelExplainer[Model]):
         was_marked = operation.type == "ok" and operation.f == "mark" and operation.result
         return (canonical(operation.value),) if was_marked else ()
 
+    def parts_to_project(
+        self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]
+    ) -> list[Sequence[HistoryOperation]]:
+        messages = {canonical(operation.value) for operation in calls_of(named, "send", "mark")}
+        for first, second in pairwise(map(values_read, calls_of(named, "list"))):
+            if (position := first_difference(first, second)) is not None:
+                messages |= {canonical(first[position]), canonical(second[position])}
+        return [project(operations, self.model, messages), operations]
+
 
 def _seen(operation: HistoryOperation, message: object) -> str:
     verb = "marked" if operation.f == "mark" else "listed"
@@ -68,6 +78,7 @@ def _sent_before(violation: Violation, late: HistoryOperation) -> list[HistoryOp
 
 def _missing(violation: Violation, late: HistoryOperation, others: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain a message that `late` did not find, although an operation in `others` had sent or seen it earlier."""
+    listed = set(map(canonical, values_read(late))) if late.f == "list" else set()
     for operation in others:
         messages = (
             [operation.value]
@@ -77,7 +88,7 @@ def _missing(violation: Violation, late: HistoryOperation, others: Sequence[Hist
             else []
         )
         for message in messages:
-            if not precedes(operation, late) or _finds(late, message) is not False:
+            if canonical(message) in listed or not precedes(operation, late) or _finds(late, message) is not False:
                 continue
             sentence = format_finding(
                 "A message was missing from the mailbox.",
@@ -90,11 +101,12 @@ def _missing(violation: Violation, late: HistoryOperation, others: Sequence[Hist
 
 def _skipped(violation: Violation, late: HistoryOperation) -> Explanation | None:
     """Explain a listing that contains a message but lacks another message that was sent earlier."""
+    sends_by_message = grouped(calls_of(violation.history, "send"), lambda send: canonical(send.value))
     for operation in violation.others:
         if late.f != "list" or operation.f != "send" or _finds(late, operation.value) is not False:
             continue
         for message in values_read(late):
-            sends = with_value(calls_of(violation.history, "send"), message)
+            sends = sends_by_message[canonical(message)]
             if sends and all(precedes(operation, other) for other in sends):
                 later = min(sends, key=begin_of)
                 sentence = format_finding(

@@ -27,7 +27,7 @@ class Mailbox(Model):
     changes = ("send",)
     observations = ("list",)
     traits = ModelTraits(
-        algorithms="rashomon.harness.checkers.models.shared.sequence_search:SequenceAlgorithms",
+        algorithms="rashomon.harness.checkers.models.mailbox.fast:MailboxAlgorithms",
         explainer="rashomon.harness.checkers.models.mailbox.explain:MailboxExplainer",
     )
 

@@ -24,7 +24,7 @@ from rashomon.harness.history.values import canonical
 
 
 class SequenceAlgorithms(ModelAlgorithms[Model]):
-    """The algorithms of a mailbox, and the base class of those of a log."""
+    """The searches of logs and mailboxes."""
 
     def search(self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> SearchResult:
         guided = search_sequence(operations, self.model, budget)
