@@ -687,6 +687,43 @@ def test_the_fast_path_for_flat_maps_agrees_with_the_general_parser(monkeypatch:
         assert quick == outcome(text), f"seed {seed}: {text}"
 
 
+PLAIN_EDN_WORDS = [
+    ":a", ":b/c?", ":", "::a", ":nil", ":a:b", ":a#", "nil", "true", "0", "-12", "2.50", "1e400", '"x :y, [nil"', '""',
+    "[1 [:r nil]]", "#{2 1}", "{:a {1 2}}", "{}", "[ ]", "[,1,]",
+]  # fmt: skip
+ODD_EDN_WORDS = [
+    "null", "NaN", "sale", "007", "+1", "7N", "-", "[", "]", "{", "}", "#", "#tag", "\n", "\r", "\0", '"', '"a\\"b"', ":a;b",
+    ":a(1)", "(1)", '"\t"', "[" * 7 + "]" * 7, "9" * 5000,
+]  # fmt: skip
+
+
+def test_the_translation_of_edn_to_json_agrees_with_the_other_parsers(monkeypatch: Any) -> None:
+    def outcome(text: str) -> tuple[str, str]:
+        found: list[Any] = []
+        try:
+            found.extend(edn.read_items(StringIO(text)))
+            found.append(edn.loads(text.splitlines()[0].ljust(50)))
+        except BadLine as problem:
+            return repr(found), f"{problem.line}: {problem}"
+        return repr(found), ""
+
+    translate, translated = edn._values_by_line, 0
+    for seed in range(600):
+        chance = random.Random(seed)
+        words = chance.choices(PLAIN_EDN_WORDS, k=12)
+        if chance.random() < 0.6:
+            words[chance.randrange(12)] = chance.choice(ODD_EDN_WORDS)
+        words = [word + chance.choice([" ", ", "] * 15 + [""]) for word in words]
+        lines = [f"{chance.choice(['', ' ', '#a.Op'])}{{{''.join(words[start : start + 4])}}}\n" for start in (0, 4, 8)]
+        text = chance.choice(["{}", "{}", "[{}]"]).replace("{}", "".join(lines))
+        translated += translate(text) is not None
+        monkeypatch.setattr(edn, "_values_by_line", translate)
+        quick = outcome(text)
+        monkeypatch.setattr(edn, "_values_by_line", lambda text: None)
+        assert quick == outcome(text), f"seed {seed}: {text}"
+    assert translated > 100
+
+
 def test_edn_with_two_values_is_not_read_as_a_single_value() -> None:
     for text in ("1 2", "", "#_ 1"):
         with pytest.raises(BadLine, check=message_contains(snapshot("not one EDN value"))):

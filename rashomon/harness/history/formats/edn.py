@@ -7,7 +7,8 @@ EDN values become JSON values:
     set                           sorted array, so that equal sets are equal
     tagged value                  the value without its tag
 
-See https://github.com/edn-format/edn. Most of the code is a fast path for the events of histories, which are flat maps.
+See https://github.com/edn-format/edn. There are three parsers, of which the fastest that applies is used: lines of
+plain values are translated to JSON in blocks, a flat map is split into words, and any other text is read token by token.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ import math
 import re
 from collections.abc import Iterator
 from io import StringIO
+from itertools import chain
 from typing import Any, TextIO
 
 from rashomon.harness.history.formats.text import MAX_LINE_LENGTH, BadLine
@@ -45,6 +47,19 @@ _FLAT_MAP = re.compile(
 )
 """Matches a map that contains only flat text, and maps and sets of such text. Nearly every history event has this form."""
 _WORD = re.compile(r"""[^\s,\[\]{}"\#]+ | [\[\]}] | \#?\{ | "[^"]*" """, re.VERBOSE)
+_MAP_LINES = re.compile(r"(?:[^\n\\();^]*+\n){1,200}")
+"""Matches a block of lines that may be plain enough for `_values_by_line`."""
+_RECORD_TAG = re.compile(r"^ *#[A-Za-z][\w./-]*(?=\{)", re.MULTILINE)
+_KEYWORD_OR_STRING = re.compile(r"""[":]( (?<=")[^"\\\n]*+(?=") | (?<=:)[^\s,;"\\()\[\]{}]*+(?!") )"?""", re.VERBOSE)
+_NOT_BRACKETS = str.maketrans("{}", "[]", "\0 \t\r,#.-0123456789niltruefas")
+_JSON_REPLACEMENTS = (
+    ("nil", "null"),
+    ("{", '{"map":['),
+    ('#{"map"', '{"set"'),
+    ("}", "]}"),
+    ("[,", "["),
+    (",]", "]"),
+)
 _BLANK = re.compile(r"(?:[\s,]|;[^\n]*(?:\n|\Z))*")
 _INTEGER = re.compile(r"[+-]?\d+N?")
 _FLOAT = re.compile(r"[+-]?\d+(?:\.\d*)?(?:[eE][+-]?\d+)?M?")
@@ -60,6 +75,9 @@ _CACHE_SIZE = 10_000
 _LONG = 1000
 """The length, in characters, below which `loads` passes a number directly to `int`. Python rejects much longer integers."""
 _MAX_FLAT_DEPTH = 20
+_MAX_JSON_DEPTH = 6
+_MIN_JSON_LENGTH = 40
+"""Translating a shorter value takes longer than parsing it."""
 
 _Frame = tuple[str, list[Any]]
 """A parser stack entry: an open bracket or a prefix (`tag`, `discard`) that awaits a value, and the values read so far."""
@@ -78,6 +96,8 @@ def loads(text: str) -> Any:
     """Parse a string that contains exactly one EDN value. Raises `BadLine` if it contains anything else."""
     if text.isdecimal() and len(text) < _LONG:
         return int(text)  # by far the most frequent value
+    if len(text) >= _MIN_JSON_LENGTH and (lines := _values_by_line(text)) and list(map(len, lines)) == [1]:
+        return lines[0][0]
     values = _flat_values(text, _Atoms()) if _FLAT_TEXT.fullmatch(text) else None
     if values is None:
         values = [value for _, value in _Reader(StringIO(text), take_apart=False).items()]
@@ -106,6 +126,8 @@ class _Reader:
         self._line = 1
         self._counted = 0
         """The position in `_text` up to which line breaks have been counted in `_line`."""
+        self._tried_until = 0
+        """The end of the last block of lines that was not plain."""
         self._at_end = False
         self._stack: list[_Frame] = []
         self._atoms = _Atoms()
@@ -114,6 +136,8 @@ class _Reader:
         stack = self._stack
         while True:
             if not stack or (len(stack) == 1 and stack[0][0] in _OUTER):
+                if self._at >= self._tried_until:
+                    yield from self._maps_of_plain_lines()
                 flat = _FLAT_MAP.match(self._text, self._at)
                 event = None if flat is None else self._flat_map(flat[1])
                 if flat is not None and event is not None:
@@ -143,6 +167,19 @@ class _Reader:
                 yield self._current_line(), value
         if stack:
             raise self._error("the file ends in the middle of a value")
+
+    def _maps_of_plain_lines(self) -> Iterator[tuple[int, Any]]:
+        """Yield the maps of the next lines in blocks, until a block has to be parsed map by map."""
+        while block := _MAP_LINES.match(self._text, self._at):
+            values_by_line = _values_by_line(block[0])
+            if values_by_line is None or {*map(type, chain.from_iterable(values_by_line))} != {dict}:
+                self._tried_until = block.end()
+                return
+            for line, values in enumerate(values_by_line, self._current_line()):
+                for value in values:
+                    yield line, value
+            self._at = block.end()
+        self._tried_until = self._at + _LONG
 
     def _flat_map(self, inside: str) -> dict[str, Any] | None:
         """Parse the text between a map's braces on the fast path. Return None if the map must be parsed token by token."""
@@ -185,6 +222,7 @@ class _Reader:
         self._at_end = not chunk
         self._text = self._text[self._at :] + chunk
         self._at, self._counted, self._line = 0, 0, line
+        self._tried_until = 0
 
     def _current_line(self) -> int:
         self._line += self._text.count("\n", self._counted, self._at)
@@ -244,6 +282,35 @@ class _Atoms(dict[str, Any]):
         return value
 
 
+def _values_by_line(text: str) -> list[list[Any]] | None:
+    """Parse lines by translating them to JSON. Return None unless they have only the most common kinds of values."""
+    parts = _KEYWORD_OR_STRING.split(_RECORD_TAG.sub("", text) if "#" in text else text)
+    code = "\0".join(parts[::2])
+    brackets = code.translate(_NOT_BRACKETS)
+    for _ in range(_MAX_JSON_DEPTH):
+        brackets = brackets.replace("[]", "")
+    if brackets.strip("\n") or "null" in code:
+        return None
+    code = ",".join(code.replace(",", " ").replace("\n", "] [").split())
+    for old, new in _JSON_REPLACEMENTS:
+        code = code.replace(old, new)
+    try:
+        parts[::2] = code.split("\0")
+        values_by_line: list[list[Any]] = _decode("[[" + '"'.join(parts) + "]]")
+    except ValueError:
+        return None
+    return values_by_line
+
+
+def _map_or_set(wrapper: dict[str, list[Any]]) -> Any:
+    if "set" in wrapper:
+        return _collection("#{", wrapper["set"], "}")
+    return _collection("{", wrapper["map"], "}")
+
+
+_decode = json.JSONDecoder(object_hook=_map_or_set, parse_float=lambda text: _parsed(text)).decode
+
+
 def _flat_values(text: str, atoms: _Atoms) -> list[Any] | None:
     """Parse atoms, plain strings and collections of these. Return None if the text must be parsed token by token."""
     if '"' in text or "{" in text:
@@ -290,7 +357,8 @@ def _collection(opening: str, values: list[Any], closing: str) -> Any:
     if opening == "{":
         if len(values) % 2:
             raise ValueError("the last key of a map has no value")
-        return {_name(key): value for key, value in zip(values[::2], values[1::2], strict=True)}
+        keys = values[::2]
+        return dict(zip(keys if {*map(type, keys)} == {str} else map(_name, keys), values[1::2], strict=True))
     return values
 
 
