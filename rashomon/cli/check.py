@@ -26,6 +26,7 @@ from rashomon.harness.checkers.check import AUTO, check
 from rashomon.harness.checkers.checker import CheckProgress, Limits
 from rashomon.harness.checkers.isolation.models import NAME as ISOLATION
 from rashomon.harness.checkers.isolation.sql_runs import PARTS, title_of_part
+from rashomon.harness.checkers.limits import with_extra_time
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
@@ -80,8 +81,8 @@ codecs.register_error(_ESCAPED, _escape)
 @click.option("--jobs", type=click.IntRange(1, 1024), metavar="N",
               help="The number of keys to check in parallel. Default: depends on the size of the history.")  # fmt: skip
 @click.option("--time-limit", type=SECONDS, default=60.0, show_default=True, metavar="SECONDS",
-              help="Give up after this time, with the verdict `unknown`. The time to read the file is not "
-              "included.")  # fmt: skip
+              help="Give up after this time, with the verdict `unknown`. It includes reading the file. Each "
+              "checker of a run directory has this time for itself.")  # fmt: skip
 @click.option("--memory-limit", type=click.IntRange(min=16), default=1024, show_default=True, metavar="MB",
               help="The memory that the check may use in addition to the history itself.")  # fmt: skip
 @click.option("--explain", is_flag=True, help="Show the operations of each finding as bars on a time axis.")
@@ -157,6 +158,7 @@ def check_command(
         if html is not None:
             validate_report_path(html, file)
             source = file if is_history_of_run(file) else open_for_report(file, format, limits)
+        deadline = time.monotonic() + time_limit
         has_reading_options = initial is not None or nil_is_unknown or means
         if is_history_of_run(file) and chosen_model == format == AUTO and not has_reading_options:
             from rashomon.harness.runs.recheck import check_run  # slow: it imports every part of a run
@@ -192,7 +194,7 @@ def check_command(
             _print_result(out, result, explain)
         _print_linearizations(out, results)
     if html is not None:
-        write_check_report(html, source, results)
+        write_check_report(html, source, results, with_extra_time(deadline - time.monotonic(), limits))
     verdicts = {result.verdict for result in results}
     sys.exit(EXIT_VIOLATION if "violation" in verdicts else EXIT_UNKNOWN if "unknown" in verdicts else EXIT_AS_EXPECTED)
 

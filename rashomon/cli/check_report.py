@@ -87,11 +87,16 @@ def open_for_report(file: Path, format: str, limits: Limits) -> HistoryReader:
     return reader
 
 
-def write_check_report(out: Path, history: Path | HistoryReader, results: Sequence[CheckResult]) -> None:
-    """Write the report, and print its path. `history` is the history file of a run, or the reader of any other history."""
+def write_check_report(
+    out: Path, history: Path | HistoryReader, results: Sequence[CheckResult], seconds: float
+) -> None:
+    """Write the report, and print its path. `history` is the history file of a run, or the reader of any other history.
+
+    A reader's timeline is cut short if it would take more than `seconds`.
+    """
     status = Text(f"writing {visible(str(out))}", no_wrap=True, overflow="ellipsis")
     with LiveDisplay(Console(stderr=True), lambda: status):
-        page = _page(history, results, _command(click.get_current_context()))
+        page = _page(history, results, _command(click.get_current_context()), seconds)
     try:
         write_atomically(Path(os.path.realpath(out)), page)
     except OSError as error:
@@ -99,14 +104,14 @@ def write_check_report(out: Path, history: Path | HistoryReader, results: Sequen
     click.echo(f"report: {visible(str(out))}", err=True)
 
 
-def _page(history: Path | HistoryReader, results: Sequence[CheckResult], command: str) -> str:
+def _page(history: Path | HistoryReader, results: Sequence[CheckResult], command: str, seconds: float) -> str:
     from rashomon.cli.checked_history import checked_file, checked_run  # slow to import
     from rashomon.harness.report.page import report_page
 
     if isinstance(history, Path):
         return report_page(checked_run(history.parent, results, command))[0]
     name = "standard input" if history.path == STANDARD_INPUT else str(history.path)
-    return report_page(checked_file(history, name, results, command))[0]
+    return report_page(checked_file(history, name, results, command, seconds=seconds))[0]
 
 
 def _command(context: click.Context) -> str:

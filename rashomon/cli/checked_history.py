@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import time
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -18,6 +20,10 @@ from rashomon.harness.report.run_directory import CheckedFile, RunDirectory, rea
 from rashomon.harness.report.text import plain_text
 from rashomon.harness.run_result import RunResult
 
+_READING_SHARE = 0.4
+"""The part of a report's time that is spent on reading events. Drawing them takes the rest."""
+_MIN_SECONDS = 0.5
+
 
 def checked_run(directory: Path, checks: Sequence[CheckResult], command: str) -> RunDirectory:
     """Read a run directory, and replace its verdict and findings with those of `checks`. No file is changed."""
@@ -32,7 +38,12 @@ def checked_run(directory: Path, checks: Sequence[CheckResult], command: str) ->
 
 
 def checked_file(
-    reader: HistoryReader, name: str, checks: Sequence[CheckResult], command: str, max_operations: int = MAX_OPERATIONS
+    reader: HistoryReader,
+    name: str,
+    checks: Sequence[CheckResult],
+    command: str,
+    max_operations: int = MAX_OPERATIONS,
+    seconds: float = math.inf,
 ) -> RunDirectory:
     """Read the history of `reader` once more, for display together with the results of `checks`.
 
@@ -42,13 +53,22 @@ def checked_file(
     calls = [operation["call"] for finding in results.findings[:1] for operation in finding.operations]
     problems = _reading_notes(checks)
     middle_ns = min(calls, default=0)
+    deadline = time.monotonic() + max(_MIN_SECONDS, seconds * _READING_SHARE)
+
+    def timely_events(whole: bool) -> Iterator[Event]:
+        for event in reader.events_to_show(whole):
+            if time.monotonic() > deadline:
+                problems.append("The timeline and the counts omit the end of the history: raise the time limit.")
+                return
+            yield event
+
     try:
-        events, counts = _read_window(reader.events_to_show(), middle_ns, max_operations)
+        events, counts = _read_window(timely_events(whole=True), middle_ns, max_operations)
     except BadInput as error:  # the check tolerates a truncated last line, so the report must too
         problems.append(f"The timeline and the counts omit a part of the history: {plain_text(str(error))}")
         events, counts = [], OperationCounts()
         with suppress(BadInput):
-            events, counts = _read_window(reader.events_to_show(whole=False), middle_ns, max_operations)
+            events, counts = _read_window(timely_events(whole=False), middle_ns, max_operations)
     results = replace(results, operations=counts)
     checked = CheckedFile(
         name, command, reader.format, has_times=reader.has_times, lines=() if reader.has_times else reader.lines

@@ -31,7 +31,7 @@ from rashomon.harness.checkers.checker import CheckProgress, Limits, crashed
 from rashomon.harness.checkers.isolation import MODEL_NAMES as ISOLATION_LEVELS
 from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_list
 from rashomon.harness.checkers.isolation.models import MODEL_OF, ORDER_KINDS, TIME
-from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
+from rashomon.harness.checkers.limits import SECONDS_PER_REPORT, Stopped, out_of_time, starting_now, with_extra_time
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.model_choice import (
     Locate,
@@ -60,7 +60,7 @@ from rashomon.harness.checkers.run.stored_outcome import with_stored_conditions,
 from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.checkers.text.other_keys import with_other_keys
 from rashomon.harness.checkers.text.reading_notes import add_reading_notes, name_positions
-from rashomon.harness.checkers.unrecorded import check_what_was_recorded
+from rashomon.harness.checkers.unrecorded import check_what_was_recorded, undecided
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.directories import is_history_of_maelstrom, is_history_of_run, read_run_settings
@@ -117,7 +117,7 @@ def check(
       these names.
     - `initial`: the initial value of a register or of every key, or the first revision of a store. Not allowed if
       `model` is an object.
-    - `limits`: the time and memory limits. Reading the history does not count against them.
+    - `limits`: the time and memory limits. The time includes reading a file, but not waiting for a pipe.
     - `progress`: a function that is called with a progress record at most ten times per second. It can cancel the check
       by returning False.
     - `linearization`: if true, the result for a valid history includes a linearization, as `result.linearization`.
@@ -190,25 +190,30 @@ class _HistoryCheck:
         if level := self._level(lambda: has_transactions):
             return check_list(history, level, self.limits, self.initial)
         record = history if isinstance(history, PairedOperations) else record_from(history)
-        result = self._of_record(record, "the history", _locate_event)
+        result = replace(self, limits=starting_now(self.limits))._of_record(record, "the history", _locate_event)
         return result if record.has_times else name_positions(result)
 
     def of_file(self, file: str | PathLike[str] | HistoryReader, format: str) -> Result:
         path = file.path if isinstance(file, HistoryReader) else file
-        progress = _ReadingProgress(self.limits)
+        report = _ReadingProgress(self.limits).report_bytes
         try:
-            reader = (
-                file if isinstance(file, HistoryReader) else open_history(Path(path), format, progress.report_bytes)
-            )
-            if level := self._level(lambda: reader.has_transactions):
-                return self._of_transaction_file(reader, level, progress)
-            if self.nil_is_unknown and reader.format not in JEPSEN_FORMATS:
-                raise BadInput(
-                    f"{path}: --nil-is-unknown applies only to Jepsen's formats, but this file is {reader.format}"
-                )
-            return self._of_operation_file(reader, progress)
+            reader = file if isinstance(file, HistoryReader) else open_history(Path(path), format, report)
+            return replace(self, limits=starting_now(self.limits))._of_reader(reader)
         except _Canceled:
             return Result(Linearizable.name, "unknown", f"the check was canceled while {path} was being read")
+        except Stopped as stopped:
+            sentence = f"{stopped.sentence} while {path} was being read: {stopped.hint}"
+            return Result(Linearizable.name, "unknown", sentence)
+
+    def _of_reader(self, reader: HistoryReader) -> Result:
+        progress = _ReadingProgress(self.limits)
+        if level := self._level(lambda: reader.has_transactions):
+            return self._of_transaction_file(reader, level, progress)
+        if self.nil_is_unknown and reader.format not in JEPSEN_FORMATS:
+            raise BadInput(
+                f"{reader.path}: --nil-is-unknown applies only to Jepsen's formats, but this file is {reader.format}"
+            )
+        return self._of_operation_file(reader, progress)
 
     def _of_transaction_file(self, reader: HistoryReader, level: str, progress: _ReadingProgress) -> Result:
         settings = read_run_settings(reader.path)
@@ -287,14 +292,29 @@ class _HistoryCheck:
         if not is_run and not is_from_maelstrom:
             _suggest_redelivery(result)
             if not self.is_literal:
-                result = self._under_other_readings(result, record, locate, chosen, is_from_jepsen)
+                try:
+                    result = self._under_other_readings(result, record, locate, chosen, is_from_jepsen)
+                except Stopped as stopped:
+                    sentence = f"{stopped.sentence} while a second reading of the history was checked"
+                    result = undecided(result, f"{sentence}: {stopped.hint}, or add --literal")
         return add_maelstrom_remarks(result) if is_from_maelstrom else result
 
     def _under_other_readings(
         self, result: Result, record: PairedOperations, locate: Locate, model: Model, is_from_jepsen: bool
     ) -> Result:
-        checker = Linearizable() if isinstance(self.checker, Linearizable) else self.checker  # the doubts need findings
-        run_checker = partial(_run_checker, locate=locate, model=model, checker=checker, limits=self.limits)
+        """Raises `Stopped` if the time limit leaves a reading undecided."""
+        now = time.monotonic()
+        limits = replace(self.limits, deadline=now + with_extra_time(self.limits.deadline - now, self.limits))
+
+        def run_checker(reading: PairedOperations, model: Model = model, verdict_only: bool = False) -> Result:
+            checker = (
+                Linearizable(verdict_only=verdict_only) if isinstance(self.checker, Linearizable) else self.checker
+            )
+            other = _run_checker(reading, locate, model, checker, limits)
+            if other.verdict == "unknown" and time.monotonic() > limits.deadline:
+                raise out_of_time(limits)
+            return other
+
         with suppress(BadInput):  # the model's reads may be unable to return null
             if result.verdict == "valid":
                 return other_readings.doubt_failures(result, record, run_checker, self.meanings)
@@ -302,10 +322,12 @@ class _HistoryCheck:
                 result = other_readings.doubt_results(result, record, run_checker)
         may_ignore_nil = is_from_jepsen and traits_of(model).has_initial_value and "null" not in self.meanings.values()
         if result.verdict == "violation" and may_ignore_nil:
-            result = other_readings.doubt_nil_reads(result, record, run_checker)
+            result = other_readings.doubt_nil_reads(result, record, partial(run_checker, verdict_only=True))
         if result.verdict == "violation" and self.initial is None and _may_have_other_initial_value(model, self.model):
             result = other_readings.doubt_initial_value(
-                result, record, lambda value: run_checker(record, model=_make_model(type(model), value, None))
+                result,
+                record,
+                lambda value: run_checker(record, _make_model(type(model), value, None), verdict_only=True),
             )
         return other_readings.doubt_final_reads(result)
 
@@ -406,7 +428,7 @@ class _Canceled(Exception):
 
 
 class _ReadingProgress:
-    """Reports the progress of reading a file, and raises `_Canceled` if the check is canceled."""
+    """Reports the progress of reading a file, and raises `_Canceled` or, at the time limit, `Stopped`."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
@@ -419,6 +441,8 @@ class _ReadingProgress:
     def report_operations(self, count: int) -> None:
         if self._limits.cancelled():
             raise _Canceled
+        if count and time.monotonic() > self._limits.deadline:
+            raise out_of_time(self._limits)
         if self._limits.progress is not None and time.monotonic() > self._next_report:
             self._next_report = time.monotonic() + SECONDS_PER_REPORT
             if self._limits.progress(CheckProgress("reading", operations=count)) is False:

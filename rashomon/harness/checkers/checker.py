@@ -48,6 +48,7 @@ For maintainers: adding a built-in checker
 
 from __future__ import annotations
 
+import math
 import time
 import traceback
 from abc import ABC, abstractmethod
@@ -108,6 +109,8 @@ class Limits:
     """The number of keys to check in parallel, each in its own process. None means one per CPU, when that is faster."""
     progress: Callable[[CheckProgress], object] | None = None
     """A function that the checking thread calls with the progress, at most ten times per second. Returning False cancels."""
+    deadline: float = field(default=math.inf, kw_only=True, repr=False)
+    """The `time.monotonic` at which the time limit ends for all phases of a check together."""
 
 
 class ExpectedOperation(NamedTuple):

@@ -24,6 +24,8 @@ _SECONDS_PER_MEASUREMENT = 0.01
 A measurement takes tens of microseconds, which is too slow for every call of `Budget.check`.
 """
 SECONDS_PER_REPORT = 0.1
+EXTRA_TIME_SHARE = 0.1
+MAX_EXTRA_SECONDS = 5.0
 _MIN_MB = 16  # memory reserved for checking, however large the history is
 _ITEMS_PER_CHECK = 1024
 _NEGLIGIBLE_BYTES = 2**20
@@ -75,8 +77,10 @@ class Budget:
         self._initial_bytes = resident_bytes()
         self._next_measurement = now
         self._next_report = now + SECONDS_PER_REPORT
-        self._deadline = now + limits.time_seconds
+        self._deadline = min(now + limits.time_seconds, limits.deadline)
         self._current_deadline = self._deadline
+        self.cpu_deadline = math.inf
+        """The `time.thread_time` at which optional work stops. Unlike the time limit, it does not depend on the load."""
 
     @property
     def seconds_left(self) -> float:
@@ -101,6 +105,8 @@ class Budget:
             self._next_measurement = now + _SECONDS_PER_MEASUREMENT
             if self.grown_mb() > self.limits.memory_mb:
                 raise out_of_memory(self.limits)
+            if time.thread_time() > self.cpu_deadline:
+                raise out_of_time(self.limits)
         if self._report is not None and now > self._next_report:
             self._next_report = now + SECONDS_PER_REPORT
             self._report()
@@ -153,6 +159,16 @@ class Budget:
     def grown_mb(self) -> float:
         """Return how many MB the process has grown since the budget was created."""
         return (resident_bytes() - self._initial_bytes) / 2**20
+
+
+def starting_now(limits: Limits) -> Limits:
+    """Return limits under which all later budgets share one time limit, unless they share an earlier one."""
+    return replace(limits, deadline=min(limits.deadline, time.monotonic() + limits.time_seconds))
+
+
+def with_extra_time(seconds_left: float, limits: Limits) -> float:
+    """Return the seconds for a phase that follows the verdict, which may have used up the time limit."""
+    return max(seconds_left, min(EXTRA_TIME_SHARE * limits.time_seconds, MAX_EXTRA_SECONDS))
 
 
 def max_operations(limits: Limits) -> int:

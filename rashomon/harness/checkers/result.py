@@ -266,6 +266,7 @@ def distinct_findings(checks: Iterable[CheckResult]) -> list[int]:
 
 
 _MAX_SIMPLE_VALUE_LENGTH = 12
+_MAX_EXAMINED_PARTS = 100
 
 
 def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
@@ -294,7 +295,7 @@ def is_lasting_damage(finding: Finding) -> bool:
 
 def _is_simple_value(value: Any) -> bool:
     """Return whether a value is easy to read: a short scalar, or a flat list of short scalars."""
-    parts = value if isinstance(value, list | tuple) else [value]
+    parts = value[:_MAX_EXAMINED_PARTS] if isinstance(value, list | tuple) else [value]
     return not any(
         isinstance(part, list | tuple | dict) or len(show(part)) > _MAX_SIMPLE_VALUE_LENGTH for part in parts
     )

@@ -12,14 +12,13 @@ from inline_snapshot import snapshot
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.limits import EXTRA_TIME_SHARE, MAX_EXTRA_SECONDS, Budget
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.linearizable.explain import counterexample
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
 from rashomon.harness.checkers.linearizable.explain.counterexample import find_counterexamples
 from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
-from rashomon.harness.checkers.linearizable.explain.findings import EXTRA_TIME_SHARE, MAX_EXTRA_SECONDS
 from rashomon.harness.checkers.models.counter import Counter
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.lock import Lock

@@ -42,6 +42,8 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 CONFIGURATIONS_PER_BUDGET_CHECK = 256
+_STEPS_PER_BUDGET_CHECK = 256
+"""With many crashed operations, a single configuration can take millions of model steps."""
 _MAX_STATES_AHEAD = 100
 _CONFIGURATIONS_PER_TURN = 2_000
 _CONFIGURATIONS_PER_OPERATION = 4
@@ -249,6 +251,7 @@ class _Search:
             for index in indexes:
                 self.next[head], self.previous[index] = index, head
                 head = index
+        self.steps = 0
         self.states: list[State] = []
         self.next_states: list[dict[int, tuple[int, ...]]] = []
         """A cache of the model's successor states, indexed by state and then by kind of operation."""
@@ -411,6 +414,9 @@ class _Search:
         """Return the cached successor states for an operation of the given kind. Empty if the model rejects the operation."""
         successors = self.next_states[state].get(kind)
         if successors is None:
+            self.steps += 1
+            if self.steps % _STEPS_PER_BUDGET_CHECK == 0:
+                self.progress.check(self.budget, self.history, self.furthest)
             abstraction = self.abstraction_of[state]
             result = self.abstractions[abstraction].step(self.states[state], self.samples[kind])
             successors = (
@@ -506,9 +512,9 @@ class _Search:
             for reachable in states:  # the list grows during the loop
                 for other in others:
                     states += [after for after in self._step(reachable, other) if after not in states]
-                if len(states) > self.max_states_ahead:
-                    self.max_states_ahead -= 1  # the model has too many states for this lookahead to pay off
-                    return True
+                    if len(states) > self.max_states_ahead:
+                        self.max_states_ahead -= 1  # the model has too many states for this lookahead to pay off
+                        return True
             known = any(self._step(after, kind) for after in states)
             self.may_follow[state, kind, others] = known
         return known

@@ -103,11 +103,12 @@ class Records(EventualModel):
             ),
             *(self._explain_unexpected(create_by_value[value], read) for value, read in unexpected[:MAX_FINDINGS]),
         ]
+        listed = {value for read in finals for value in elements_of(read)}
         counts = Counter(
             acknowledged=sum(element.add.type == "ok" for element in elements.added.values()),
             repeated=len(repeated),
             missing=len(missing) if operations.final.can_prove_violation else 0,
-            missing_everywhere=sum(_holder(element, finals) is None for element in missing),
+            missing_everywhere=sum(canonical(element.add.value) not in listed for element in missing),
             unexpected=len(unexpected),
         )
         return KeyAssessment(lost, surplus, counts, agree, bool(surplus), doubt)

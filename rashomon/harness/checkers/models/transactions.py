@@ -12,33 +12,42 @@ from rashomon.harness.history.values import canonical, show
 
 _ARRAY: Final = "array"
 """The first item of the tuple by which `canonical` represents an array."""
+_SHARDS = 64
 
 
 class StoreState:
-    """An immutable mapping from keys to their values, with an incrementally updated hash. Keys that hold null are omitted."""
+    """An immutable mapping from keys to their values, with an incrementally updated hash. Keys that hold null are omitted.
 
-    __slots__ = ("_hash", "values")
+    The keys are spread over shards, so that successive states share most of their memory.
+    """
 
-    def __init__(self, values: Mapping[str, Hashable], hash: int) -> None:
-        self.values = values
+    __slots__ = ("_hash", "shards")
+
+    def __init__(self, shards: Sequence[Mapping[str, Hashable]], hash: int) -> None:
+        self.shards = shards
         self._hash = hash
+
+    def get(self, key: str) -> Hashable:
+        return self.shards[hash(key) % _SHARDS].get(key)
 
     def after(self, written: Mapping[str, Hashable]) -> StoreState:
         """Return the store after these writes."""
-        values, hash_after = dict(self.values), self._hash
+        shards, hash_after = list(self.shards), self._hash
         for key, value in written.items():
+            index = hash(key) % _SHARDS
+            values = shards[index] = dict(shards[index])
             before = values.pop(key, None)
             hash_after ^= hash((key, before)) if before is not None else 0
             if value is not None:
                 values[key] = value
                 hash_after ^= hash((key, value))
-        return StoreState(values, hash_after)
+        return StoreState(shards, hash_after)
 
     def __hash__(self) -> int:
         return self._hash
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, StoreState) and self._hash == other._hash and self.values == other.values
+        return isinstance(other, StoreState) and self._hash == other._hash and self.shards == other.shards
 
 
 class Transactions(Model):
@@ -65,7 +74,7 @@ class Transactions(Model):
     traits = ModelTraits(missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_transactions")
 
     def initial(self) -> State:
-        return StoreState({}, 0)
+        return StoreState([{}] * _SHARDS, 0)
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, StoreState)
@@ -74,7 +83,7 @@ class Transactions(Model):
             return f"the result {show(seen)} does not match the steps {show(operation.value)}"
         written: dict[str, Hashable] = {}
         for index, (f, key, value) in enumerate(operation.value):
-            current = written[key] if key in written else state.values.get(key)
+            current = written[key] if key in written else state.get(key)
             if f == "w":
                 written[key] = canonical(value)
             elif f == "append":

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.limits import Budget, Stopped
+from rashomon.harness.checkers.limits import EXTRA_TIME_SHARE, Budget, Stopped, with_extra_time
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.counterexample import Counterexample, find_counterexamples
 from rashomon.harness.checkers.linearizable.explain.explainer import Translation, explainer_of
@@ -32,14 +32,10 @@ _CHECKER = "linearizable"
 _MAX_FINDINGS = 20
 """The maximum number of findings for a history. Every non-linearizable key still gets one finding, even beyond this limit."""
 _MAX_FINDINGS_PER_KEY = 5
+_CPU_SECONDS_FOR_FURTHER_FINDINGS = 0.6
+"""Once the explanations have taken this much CPU time, each key gets only its first finding."""
 _MAX_UNPROVED_OPERATIONS = 12
 """The maximum number of operations shown in a finding whose proof could not be minimized."""
-MAX_EXTRA_SECONDS = 5.0
-EXTRA_TIME_SHARE = 0.1
-"""The fraction of the time limit that is granted for explaining violations if the verdicts have used up the limit.
-
-The extra time is capped at `MAX_EXTRA_SECONDS`.
-"""
 _MIN_ISOLATED_SECONDS = 6.0
 """The lower bound, in seconds, on the timeout for explaining the violations of a user's model.
 
@@ -69,7 +65,7 @@ def explain_violations(
     assert isinstance(model, GuardedModel)
     seconds_left = min(seconds_left, max(_MIN_ISOLATED_SECONDS, EXTRA_TIME_SHARE * limits.time_seconds))
     job = Job(_explain_in_process, (partitions, model.model, limits.time_seconds, limits.memory_mb, seconds_left))
-    deadline = time.monotonic() + _with_extra_time(seconds_left, limits)
+    deadline = time.monotonic() + with_extra_time(seconds_left, limits)
 
     def check_canceled() -> None:
         if limits.cancelled():
@@ -84,10 +80,6 @@ def explain_violations(
     except NotTransferable:
         return _explain_here(partitions, model, limits, seconds_left)
     return [_unexplained(partition) for partition in partitions] if findings is None else findings
-
-
-def _with_extra_time(seconds_left: float, limits: Limits) -> float:
-    return max(seconds_left, min(EXTRA_TIME_SHARE * limits.time_seconds, MAX_EXTRA_SECONDS))
 
 
 def _explain_in_process(
@@ -129,7 +121,8 @@ def _explain_here(
     seconds_left: float,
     final_reads: int | None = None,
 ) -> list[Finding]:
-    deadline = time.monotonic() + _with_extra_time(seconds_left, limits)
+    deadline = time.monotonic() + with_extra_time(seconds_left, limits)
+    cpu_deadline = time.thread_time() + _CPU_SECONDS_FOR_FURTHER_FINDINGS
     first_findings: list[Finding] = []
     further_findings: list[Finding] = []
     for index, partition in enumerate(partitions):
@@ -137,7 +130,8 @@ def _explain_here(
         share = max(0.0, deadline - time.monotonic()) / (len(partitions) - index)
         budget = Budget(Limits(share, limits.memory_mb, limits.cancelled))
         with garbage_collection_paused() if partition.result.algorithm == "near-linear" else nullcontext():
-            findings = _findings_of_partition(partition, limit_guarded_model(model, budget), budget, final_reads)
+            limited = limit_guarded_model(model, budget)
+            findings = _findings_of_partition(partition, limited, budget, final_reads, cpu_deadline)
         findings.sort(key=lambda finding: not is_lasting_damage(finding))
         first_findings += findings[:1]
         further_findings += findings[1:]
@@ -145,7 +139,7 @@ def _explain_here(
 
 
 def _findings_of_partition(
-    partition: KeyPartition, model: Model, budget: Budget, final_reads: int | None
+    partition: KeyPartition, model: Model, budget: Budget, final_reads: int | None, cpu_deadline: float
 ) -> list[Finding]:
     """Return the findings for one partition. Findings with the same proof, or about the same writes and values, are merged."""
     view = _view(partition, model, budget)
@@ -158,7 +152,12 @@ def _findings_of_partition(
     for counterexample in islice(counterexamples, _MAX_FINDINGS_PER_KEY):
         if damage is not None and _is_same_read(counterexample.failing_operation, damage.also_named[-1]):
             continue
-        by_subject.setdefault(_subject(counterexample), _finding(view, counterexample, budget))
+        finding = _finding(view, counterexample, budget)
+        if time.thread_time() < budget.cpu_deadline:  # otherwise the proof was cut short
+            by_subject.setdefault(_subject(counterexample), finding)
+        budget.cpu_deadline = cpu_deadline
+        if time.thread_time() > cpu_deadline:
+            break
     return list({identity_of(finding): finding for finding in by_subject.values()}.values())
 
 

@@ -22,14 +22,17 @@ from rashomon.harness.checkers.linearizable.explain.core import find_smallest
 from rashomon.harness.checkers.linearizable.explain.explainer import MAX_REPORTED_OPERATIONS, explainer_of
 from rashomon.harness.checkers.linearizable.explain.prefixes import prefix_until, return_of
 from rashomon.harness.checkers.linearizable.explain.values import (
+    READ_ALL,
     project,
     values_of,
+    values_read,
     with_all_writers,
     with_possible_writers,
     with_writers,
 )
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.history.operations import HistoryOperation, end_of, successes_of
+from rashomon.harness.history.values import canonical
 
 
 @dataclass
@@ -132,5 +135,9 @@ def _find_conflicting_values(operations: Sequence[HistoryOperation], model: Mode
     def fails(kept: Sequence[Hashable]) -> bool:
         return not decide(project(operations, model, set(kept)), model, budget).linearizable
 
-    smallest = find_smallest((values_of(operations, model) or [])[::-1], fails)
+    # A value that every read contains is the least likely cause.
+    reads = [set(map(canonical, values_read(read))) for read in successes_of(operations, *READ_ALL)]
+    always_read = set.intersection(*reads) if reads else set()
+    latest_first = (values_of(operations, model) or [])[::-1]
+    smallest = find_smallest(sorted(latest_first, key=always_read.__contains__), fails)
     return set(smallest) if fails(smallest) else set()

@@ -20,7 +20,7 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation, end_of, in_call_order, indexed, precedes
 from rashomon.harness.history.values import canonical
 
-_READ_ALL = ("read", "list")
+READ_ALL = ("read", "list")
 """The names of the operations that return all values in a container."""
 
 
@@ -47,7 +47,7 @@ def values_of(operations: Sequence[HistoryOperation], model: Model) -> list[Hash
 
 
 def _values_in(operation: HistoryOperation, explainer: ModelExplainer[Any]) -> list[Hashable]:
-    if operation.f in _READ_ALL:
+    if operation.f in READ_ALL:
         return [canonical(value) for value in values_read(operation)]
     return explainer.values_touched(operation)
 
@@ -59,7 +59,7 @@ def project(
     explainer = explainer_of(model)
     kept = []
     for operation in operations:
-        if operation.f in _READ_ALL:
+        if operation.f in READ_ALL:
             if operation.type == "ok":
                 pairs = zip(values_read(operation), operation.result, strict=True)
                 seen = [entry for value, entry in pairs if canonical(value) in values]
