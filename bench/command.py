@@ -3,13 +3,12 @@
     python bench/command.py                             measure this checkout
     python bench/command.py --against ../old-checkout   alternate between this checkout and another
     python bench/command.py --history history.jsonl --against ../old-checkout
-    python bench/command.py --transactions --against ../old-checkout
+    python bench/command.py --long-list --against ../old-checkout
     python bench/command.py --start-up --against ../old-checkout
 
 The long history has 25 clients that use a single register. Each value is written once, and 1% of the operations have an
-unknown outcome. With --transactions, the benchmark uses the list-append history of bench/isolation.py instead, both as
-JSON lines and as EDN. It then also checks a history with a single long list, which must need far less memory than the
-size of its file.
+unknown outcome. With --long-list, the benchmark checks transactions on a single long list instead, which must need far less
+memory than the size of its file. bench/scaling.py measures the other models and formats.
 
 With --start-up, the benchmark measures commands that have little work to do: `check` of small files, and `fault`,
 `status` and `heal` on a local cluster of three replicas. The goal for each is 0.4 CPU seconds.
@@ -101,17 +100,10 @@ def long_list_events(transactions: int) -> Iterator[dict[str, Any]]:
         yield {"type": "ok", "process": 0, "f": "txn", "value": [*appends, ["r", 0, elements]]}
 
 
-def print_transaction_rows(directory: Path, transactions: int, checkouts: list[Path], rounds: int) -> None:
-    for name, format, events in (
-        ("list-append", "jsonl", list_append_events(transactions, 1, False)),
-        ("list-append", "edn", list_append_events(transactions, 1, False)),
-        ("one long list", "jsonl", long_list_events(LONG_LIST_TRANSACTIONS)),
-    ):
-        file = directory / f"transactions.{format}"
-        write_history(
-            ({"index": index, "time": 1000 * index, **event} for index, event in enumerate(events)), file, format
-        )
-        print_row(f"{name}, {format}, {file.stat().st_size / 2**20:.0f} MB", file, checkouts, rounds)
+def print_long_list_row(file: Path, checkouts: list[Path], rounds: int) -> None:
+    events = enumerate(long_list_events(LONG_LIST_TRANSACTIONS))
+    write_history(({"index": index, "time": 1000 * index, **event} for index, event in events), file, "jsonl")
+    print_row(f"one long list, {file.stat().st_size / 2**20:.0f} MB", file, checkouts, rounds)
 
 
 def main() -> None:
@@ -120,12 +112,8 @@ def main() -> None:
     parser.add_argument(
         "--history", type=Path, metavar="FILE", help="a valid history to use instead of a generated history"
     )
-    parser.add_argument(
-        "--operations", type=int, default=100_000, help="number of operations or transactions to generate"
-    )
-    parser.add_argument(
-        "--transactions", action="store_true", help="generate transactions instead of single operations"
-    )
+    parser.add_argument("--operations", type=int, default=100_000, help="number of operations to generate")
+    parser.add_argument("--long-list", action="store_true", help="measure transactions on one long list")
     parser.add_argument("--start-up", action="store_true", help="measure commands that have little work to do")
     parser.add_argument("--rounds", type=int, default=3, help="number of measurements per row (default: %(default)s)")
     chosen = parser.parse_args()
@@ -135,8 +123,8 @@ def main() -> None:
         # an uncounted first run fills.
         os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
         os.environ["PYTHONPYCACHEPREFIX"] = str(Path(directory, "bytecode"))
-        if chosen.transactions:
-            print_transaction_rows(Path(directory), chosen.operations, checkouts, chosen.rounds)
+        if chosen.long_list:
+            print_long_list_row(Path(directory, "list.jsonl"), checkouts, chosen.rounds)
             return
         short, long = Path(directory, "short.csv"), chosen.history and chosen.history.resolve()
         short.write_text("f,value,result,call,return\nwrite,5,,0,1\nread,,5,2,3\n")
