@@ -24,7 +24,7 @@ _COMPANION_BY_SUBJECT = {
 
 
 class AcceptEntry(Spec):
-    """A known behavior, which is listed but does not fail the run. Each finding prints the entry that accepts it."""
+    """A known behavior, which is listed but does not fail the run. A finding prints its entry, if it has one."""
 
     model_config = ConfigDict(strict=True)
 

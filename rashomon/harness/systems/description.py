@@ -239,7 +239,7 @@ class Description(DescriptionPart):
         default=None,
         description="The value that the client's `role` method or HTTP operation returns for the leader (primary), such as "
         "`leader` or `true`. If `role` returns the leader's name, write `$ME`, or list the replicas' own names in order. "
-        "It identifies the `leader` for faults and clients.",
+        "The fault target `leader` and `clients: {mode: leader}` use this key.",
     )
     role_port: Ports | None = Field(
         default=None,

@@ -24,8 +24,8 @@ EXISTS = (
 )
 SETUP = (
     "The requests that prepare the empty cluster in each run, such as `CREATE TABLE`. Each goes to the replicas in "
-    "turn until its status reports a success. If a trial `write` or `dequeue` then fails, they are repeated at the "
-    "next replica."
+    "turn until its status reports a success. If a `write` of the key `rashomon-setup`, or a `dequeue`, then fails, "
+    "they are repeated at the next replica."
 )
 
 
