@@ -11,7 +11,7 @@ memory is that of the largest process. Every exit code is verified. The limits o
     CPU, memory   13   ten times the input, compared with the usual size
     proof          1   a violation with its proof, compared with twice the time of --verdict-only plus a second
     format         2   a format, compared with the fastest format of the same history
-    limit          1   the wall time with --time-limit 1, compared with two seconds plus the start-up time
+    limit          1   the wall time with --time-limit 1, compared with that for 20 operations plus 1.5 seconds
 
 The cases that are marked `NP` need a search for an NP-complete problem, so no limit applies to their growth. The exit code
 is 1 if a verdict is wrong or a limit is exceeded.
@@ -326,7 +326,7 @@ class Ratio(NamedTuple):
         return self.value / LIMIT_BY_RATIO[self.kind]
 
 
-def measure_case(case: Case, directory: Path, start_up: Usage) -> tuple[Usage, list[Ratio]]:
+def measure_case(case: Case, directory: Path) -> tuple[Usage, list[Ratio]]:
     """Print the row of a case. Return its usage at ten times the size, and the ratios to which a limit applies."""
     small, large = case.run(directory, case.size), case.run(directory, 10 * case.size)
     growth = {"CPU": large.seconds / small.seconds, "memory": large.megabytes / small.megabytes}
@@ -337,7 +337,7 @@ def measure_case(case: Case, directory: Path, start_up: Usage) -> tuple[Usage, l
         ratios["proof"] = large.seconds / (2 * verdict.seconds + 1)
         remark += f"  verdict {verdict.seconds:.2f} s, proof {ratios['proof']:.2f}"
     if case.has_time_limit:
-        ratios["limit"] = large.wall_seconds / (2 + start_up.wall_seconds)
+        ratios["limit"] = large.wall_seconds / (case.run(directory, 20).wall_seconds + 1.5)
         remark += f"  wall {large.wall_seconds:.2f} s, limit {ratios['limit']:.2f}"
     cells = "".join(f"{usage.seconds:>8.2f}{usage.megabytes:>6.0f}" for usage in (small, large))
     print(f"{case.name:<36}{case.size:>7,}{cells}{growth['CPU']:>7.1f}{growth['memory']:>7.1f}{remark}", flush=True)
@@ -384,7 +384,7 @@ def main() -> int:
         print(f"{'case':<36}{'size':>7}{'1x: s':>8}{'MB':>6}{'10x: s':>8}{'MB':>6}{'CPU':>7}{'memory':>7}")
         for case in cases:
             try:
-                usage, own_ratios = measure_case(case, directory, start_up)
+                usage, own_ratios = measure_case(case, directory)
             except WrongOutcome as error:
                 print(f"{case.name:<36}FAILED with {error}", flush=True)
                 continue

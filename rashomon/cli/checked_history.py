@@ -22,7 +22,8 @@ from rashomon.harness.run_result import RunResult
 
 _READING_SHARE = 0.4
 """The part of a report's time that is spent on reading events. Drawing them takes the rest."""
-_MIN_SECONDS = 0.5
+_MIN_EVENTS = 5000
+"""This many events are shown even if no time is left."""
 
 
 def checked_run(directory: Path, checks: Sequence[CheckResult], command: str) -> RunDirectory:
@@ -53,11 +54,11 @@ def checked_file(
     calls = [operation["call"] for finding in results.findings[:1] for operation in finding.operations]
     problems = _reading_notes(checks)
     middle_ns = min(calls, default=0)
-    deadline = time.monotonic() + max(_MIN_SECONDS, seconds * _READING_SHARE)
+    deadline = time.monotonic() + seconds * _READING_SHARE
 
     def timely_events(whole: bool) -> Iterator[Event]:
-        for event in reader.events_to_show(whole):
-            if time.monotonic() > deadline:
+        for number, event in enumerate(reader.events_to_show(whole)):
+            if number >= _MIN_EVENTS and time.monotonic() > deadline:
                 problems.append("The timeline and the counts omit the end of the history: raise the time limit.")
                 return
             yield event

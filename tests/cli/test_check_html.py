@@ -137,7 +137,7 @@ def test_a_long_history_is_shown_around_its_first_finding():
 
 
 def test_the_time_limit_shortens_the_timeline_but_keeps_the_proof(monkeypatch):
-    monkeypatch.setattr("rashomon.cli.checked_history._MIN_SECONDS", -1)
+    monkeypatch.setattr("rashomon.cli.checked_history._MIN_EVENTS", 0)
     Path("history.csv").write_text("process,f,value,result,call,return\n0,write,1,,0,1\n0,read,,2,2,3\n")
     reader = open_history(Path("history.csv"))
     page = Page(report_page(checked_file(reader, "history.csv", [check(reader)], "", seconds=-1))[0])
