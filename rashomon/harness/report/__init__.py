@@ -24,7 +24,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from rashomon.harness.files import write_atomically
-from rashomon.harness.report.index import index_page, run_directories
+from rashomon.harness.report.index import index_page
 from rashomon.harness.report.junit import case_of_run, write_junit_file
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.render import with_campaign_link
@@ -53,9 +53,7 @@ def make_report(directory: Path) -> tuple[Path, RunResult]:
 
 def write_index(campaign_directory: Path) -> Path:
     """Write `index.html`, a table of all runs of a campaign, into the campaign's directory. Return the path of the page."""
-    return write_atomically(
-        campaign_directory / "index.html", index_page(campaign_directory, run_directories(campaign_directory))
-    )
+    return write_atomically(campaign_directory / "index.html", index_page(campaign_directory))
 
 
 def ensure_index(campaign_directory: Path) -> None:

@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
+import json
 import os
+import zlib
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from dataclasses import replace
-from itertools import compress
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Protocol, TypeVar
 from urllib.parse import quote
 
+import msgspec
+from pydantic import Base64Bytes
+
 from rashomon.harness.campaign.case_names import SHRUNK, without_seed
 from rashomon.harness.diagnosis.consistency import tables_of_runs
 from rashomon.harness.files import is_locked
+from rashomon.harness.report.directory_cache import CachedEntry, DirectoryCache, find_directories
 from rashomon.harness.report.render import policy, render, style
-from rashomon.harness.report.run_directory import is_run_directory
+from rashomon.harness.report.run_directory import FILES_OF_A_RUN, is_run_directory
 from rashomon.harness.report.summary import (
-    ListedRun,
     Status,
     longest_outage,
     outcome_line,
@@ -26,19 +30,49 @@ from rashomon.harness.report.summary import (
     system_name,
     verified_faults,
 )
-from rashomon.harness.run_result import describe_unexpected
+from rashomon.harness.run_result import RunGuarantees, describe_unexpected
 
 COMPARISON = "compare.html"
 """The name of the page that `rashomon compare` writes into the directory of the campaign."""
+CACHE_FILE = ".index-cache.json"
+_MIN_CACHED_RUNS = 20
+"""Fewer runs are read so quickly that their campaign gets no cache file."""
 
 
-def run_directories(campaign_directory: Path) -> list[Path]:
-    """Return the run directories of a campaign, newest first. Their names start with a timestamp."""
-    return sorted(
-        (path for path in campaign_directory.iterdir() if not path.is_symlink() and is_run_directory(path)),
-        key=lambda path: path.name,
-        reverse=True,
-    )
+@dataclass(frozen=True)
+class _IndexRow:
+    """What the page shows about a run. All strings are plain text."""
+
+    name: str
+    """The name of the run's directory."""
+    link: str
+    case: str
+    system: str
+    cluster: str
+    replicas: int | None
+    status: Status
+    tries_next_seed: bool
+    as_expected: bool
+    expectation: str
+    outcome: str
+    mismatch: str | None
+    silent: str
+    started: str
+    operations: dict[str, int]
+    longest_outage: float | None
+    verified_faults: str
+    seconds: float | None
+    packed_guarantees: Base64Bytes
+    """The `RunGuarantees` as compressed JSON. As objects, they would take most of the time and memory of a long list."""
+
+    def guarantees(self, campaign_directory: Path) -> RunGuarantees | None:
+        try:
+            return _GUARANTEES.decode(zlib.decompress(self.packed_guarantees))
+        except (msgspec.DecodeError, ValueError, zlib.error):  # damaged results may have values of other types
+            return read_listed_run(campaign_directory / self.name).result.guarantees
+
+
+_GUARANTEES: msgspec.json.Decoder[RunGuarantees | None] = msgspec.json.Decoder(RunGuarantees | None)
 
 
 class CaseRun(Protocol):
@@ -88,41 +122,72 @@ def describe_campaign(cases: int, unexpected: int) -> str:
     return f"The latest run of each of the {cases} cases is as expected."
 
 
-def index_page(campaign_directory: Path, directories: Sequence[Path]) -> str:
-    """Return the HTML page that lists the given runs of a campaign, which must be ordered newest first."""
-    runs = [(_listed_run(directory), report_link(campaign_directory, directory)) for directory in directories]
-    latest = latest_runs(run for run, _ in runs)
-    unexpected = sum(not run.result.as_expected for run in latest)
-    latest_directories = {run.result.directory for run in latest}
-    is_current = [run.result.directory in latest_directories or run.status == "running" for run, _ in runs]
+def index_page(campaign_directory: Path) -> str:
+    """Return the HTML page that lists the runs of a campaign."""
+    rows = [
+        replace(row, status="running", outcome="In progress") if is_locked(campaign_directory / row.name) else row
+        for row in _read_rows(campaign_directory)
+    ]
+    latest = latest_runs(rows)
+    unexpected = sum(not row.as_expected for row in latest)
+    current_names = {row.name for row in latest} | {row.name for row in rows if row.status == "running"}
     return render(
         "index.html",
         policy=policy(),
         style=style("base.css", "index.css"),
-        describe_unexpected=describe_unexpected,
-        outcome_line=outcome_line,
-        silent_sentence=silent_sentence,
-        longest_outage=longest_outage,
-        verified_faults=verified_faults,
         campaign=campaign_directory.name,
         has_comparison=(campaign_directory / COMPARISON).is_file(),
         state="unknown" if not latest else "violation" if unexpected else "valid",
         sentence=describe_campaign(len(latest), unexpected),
-        statuses=Counter(run.status for run in latest),
+        statuses=Counter(row.status for row in latest),
         consistency=tables_of_runs(
-            (system_name(run.result), run.result.guarantees, run.result.directory.name) for run in reversed(latest)
+            (row.system, row.guarantees(campaign_directory), row.name) for row in reversed(latest)
         ),
-        link_by_name={run.result.directory.name: link for run, link in runs},
-        current=list(compress(runs, is_current)),
-        earlier=list(compress(runs, (not current for current in is_current))),
+        link_by_name={row.name: row.link for row in rows},
+        current=[row for row in rows if row.name in current_names],
+        earlier=[row for row in rows if row.name not in current_names],
     )
 
 
-def _listed_run(directory: Path) -> ListedRun:
-    run = read_listed_run(directory)
-    if not is_locked(directory):
-        return run
-    return replace(run, status="running", result=replace(run.result, reason="In progress", headline="", error=None))
+def _read_rows(campaign_directory: Path) -> list[_IndexRow]:
+    """Return a row for each run, newest first, because the names of their directories start with a timestamp."""
+    cache = DirectoryCache(campaign_directory / CACHE_FILE, _IndexRow)
+    saved = cache.load()
+    entries = []
+    for found in sorted(find_directories(str(campaign_directory), FILES_OF_A_RUN[::-1], depth=1), reverse=True):
+        if found.path in saved and saved[found.path].is_current(found):
+            entries.append(saved[found.path])
+        elif is_run_directory(directory := campaign_directory / found.path):
+            entries.append(CachedEntry(found.path, found.signature, _read_row(directory)))
+    if saved or len(entries) >= _MIN_CACHED_RUNS:
+        cache.save(entries)
+    return [cached.entry for cached in entries]
+
+
+def _read_row(directory: Path) -> _IndexRow:
+    listed = read_listed_run(directory)
+    run = listed.result
+    return _IndexRow(
+        name=directory.name,
+        link=report_link(directory.parent, directory),
+        case=run.case,
+        system=system_name(run),
+        cluster=run.cluster,
+        replicas=run.replicas,
+        status=listed.status,
+        tries_next_seed=listed.tries_next_seed,
+        as_expected=run.as_expected,
+        expectation="as expected" if run.as_expected else describe_unexpected(run),
+        outcome=outcome_line(run),
+        mismatch=run.mismatch,
+        silent=silent_sentence(run),
+        started=run.started,
+        operations=run.operations.by_outcome(),
+        longest_outage=longest_outage(run),
+        verified_faults=verified_faults(run),
+        seconds=run.seconds.total,
+        packed_guarantees=zlib.compress(json.dumps(run.guarantees, default=vars).encode()),
+    )
 
 
 def report_link(origin: Path, run_directory: Path) -> str:

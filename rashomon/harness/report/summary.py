@@ -34,14 +34,6 @@ class ListedRun:
     tries_next_seed: bool = False
     """Whether the run only missed a violation that its campaign goes on to seek with the next seed (`until_violation`)."""
 
-    @property
-    def case(self) -> str:
-        return self.result.case
-
-    @property
-    def cluster(self) -> str:
-        return self.result.cluster
-
 
 def read_listed_run(directory: Path) -> ListedRun:
     """Read the result of a stored run, even if the run is incomplete."""
