@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
-from http.client import HTTPException, parse_headers
+from http.client import HTTPException, HTTPResponse, parse_headers
 from io import BufferedIOBase
 
 from rashomon.flows.har.assets import is_asset
@@ -24,7 +24,6 @@ _PIECE_BYTES = 2**16
 _POLL_SECONDS = 0.05
 _HOP_BY_HOP = {"connection", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade"}
 _REQUEST_LINE = re.compile(r"([A-Z-]+) (/[^ ]*) HTTP/(1\.[01])")
-_STATUS_LINE = re.compile(r"HTTP/1\.[01] (\d{3}) ?(.*)")
 _BROKEN_CONNECTION = (OSError, HTTPException, ValueError)
 
 
@@ -81,7 +80,7 @@ class RecordingProxy:
                 method, target, version = request.groups()
                 if header_value(headers, "expect").lower() == "100-continue":
                     client.sendall(_head("HTTP/1.1 100 Continue", []))
-                body = b"".join(_read_body(stream, headers, until_closed=False))
+                body = b"".join(_read_request_body(stream, headers))
                 keeps_alive = version == "1.1" and "close" not in header_value(headers, "connection").lower()
                 if not self._forward(self._prepare(method, target, headers, body), client, keeps_alive):
                     return
@@ -128,14 +127,14 @@ class RecordingProxy:
                 head = _head(f"{exchange.method} {exchange.target} HTTP/1.1", exchange.headers)
                 with suppress(OSError):  # the application may reject an upload without reading it
                     application.sendall(head + exchange.body)
-                with application.makefile("rb") as stream:
-                    _read_response_head(stream, exchange)
+                with HTTPResponse(application, method=exchange.method) as response:
+                    _read_response_head(response, exchange)
                     if exchange.status != HTTPStatus.SWITCHING_PROTOCOLS:
-                        self._pass_response(exchange, stream, client, keeps_alive)
+                        self._pass_response(exchange, response, client, keeps_alive)
                         return keeps_alive
                     self._finish(exchange)
                     client.sendall(_head(f"HTTP/1.1 101 {exchange.reason}", exchange.response_headers))
-                    _tunnel(client, application, stream)
+                    _tunnel(client, application, response.fp)
         except _BROKEN_CONNECTION as error:
             self._finish(exchange)
             if not exchange.status:
@@ -145,11 +144,10 @@ class RecordingProxy:
         return False
 
     def _pass_response(
-        self, exchange: ProxiedExchange, stream: BufferedIOBase, client: socket.socket, keeps_alive: bool
+        self, exchange: ProxiedExchange, response: HTTPResponse, client: socket.socket, keeps_alive: bool
     ) -> None:
         received = exchange.response_headers
-        has_body = exchange.method != "HEAD" and exchange.status not in (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
-        length = _stated_length(received) if has_body else 0
+        length = response.length
         sends_chunks = length is None and keeps_alive
         head = _head(f"HTTP/1.1 {exchange.status} {exchange.reason}", _for_client(exchange, sends_chunks, keeps_alive))
         if header_value(received, "content-type").startswith("text/event-stream") and not exchange.may_write:
@@ -161,7 +159,7 @@ class RecordingProxy:
         else:
             client.sendall(head)
             size = 0
-            for piece in _read_body(stream, received, until_closed=True):
+            while piece := response.read1(_PIECE_BYTES):
                 if size <= MAX_RESPONSE_BYTES:
                     body += piece
                 size += len(piece)
@@ -169,6 +167,8 @@ class RecordingProxy:
                     last_bytes = piece
                 else:
                     client.sendall(b"%x\r\n%b\r\n" % (len(piece), piece) if sends_chunks else piece)
+            if response.length:  # `read1` reports a missing end only for chunks
+                raise HTTPException("the body is incomplete")
         exchange.response_body = bytes(body)
         self._finish(exchange)
         client.sendall(last_bytes)
@@ -230,38 +230,30 @@ def _read_line(stream: BufferedIOBase) -> str:
     return stream.readline(_PIECE_BYTES).decode("latin-1").rstrip("\r\n")
 
 
-def _read_response_head(stream: BufferedIOBase, exchange: ProxiedExchange) -> None:
+def _read_response_head(response: HTTPResponse, exchange: ProxiedExchange) -> None:
     """Store the status and the headers in the exchange. Interim responses, such as early hints, are skipped."""
-    while response := _STATUS_LINE.fullmatch(_read_line(stream)):
-        exchange.response_headers = parse_headers(stream).items()
-        status = int(response[1])
-        if status >= HTTPStatus.OK or status == HTTPStatus.SWITCHING_PROTOCOLS:
-            exchange.status = status
-            exchange.reason = response[2]
-            return
-    raise HTTPException("no HTTP status line")
+    response.begin()
+    while response.status < HTTPStatus.OK and response.status != HTTPStatus.SWITCHING_PROTOCOLS:
+        response.headers = None  # type: ignore[assignment]  # makes `begin` read the next response
+        response.begin()
+    exchange.status = response.status
+    exchange.reason = response.reason
+    exchange.response_headers = response.getheaders()
 
 
 def _is_chunked(headers: HeaderList) -> bool:
     return "chunked" in header_value(headers, "transfer-encoding").lower()
 
 
-def _stated_length(headers: HeaderList) -> int | None:
-    stated = header_value(headers, "content-length")
-    return int(stated) if stated and not _is_chunked(headers) else None
-
-
-def _read_body(stream: BufferedIOBase, headers: HeaderList, until_closed: bool) -> Iterator[bytes]:
-    """Yield the pieces of a body as they arrive. With `until_closed`, a body without a length ends with its connection."""
+def _read_request_body(stream: BufferedIOBase, headers: HeaderList) -> Iterator[bytes]:
+    """Yield the pieces of a request's body. `http.client` reads only the bodies of responses."""
     if _is_chunked(headers):
         while size := int(_read_line(stream).partition(";")[0], 16):
             yield from _read_exactly(stream, size)
             _read_line(stream)
         parse_headers(stream)  # the trailers
-    elif (length := _stated_length(headers)) is not None:
-        yield from _read_exactly(stream, length)
-    elif until_closed:
-        yield from iter(lambda: stream.read1(_PIECE_BYTES), b"")
+    else:
+        yield from _read_exactly(stream, int(header_value(headers, "content-length") or 0))
 
 
 def _read_exactly(stream: BufferedIOBase, size: int) -> Iterator[bytes]:
