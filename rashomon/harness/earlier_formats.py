@@ -4,14 +4,17 @@ Format 2 of `run.yaml` renamed keys and values, also in `results.json` and the h
 translation, because their defaults match the behavior of format 1.
 
 Format 1 of `results.json` had a field for each count behind `held`, and a rule `leader hit`. It also names four other rules
-that are now zeros. Their names need no translation, because the counts have kept them.
+that are now zeros. Their names need no translation, because the counts have kept them. Some facts of its findings are only in
+their sentences.
 """
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from typing import Any
 
+from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.run.invariants import INVARIANTS_KEPT
 from rashomon.harness.history import counts
 from rashomon.harness.history.events import HARNESS, Event
@@ -72,7 +75,14 @@ _COUNT_BY_FIELD = {
     "missed_writes": counts.MISSED_WRITES,
     "written_bytes": counts.WRITTEN_BYTES,
 }
+_DAMAGED = (AttributeError, LookupError, TypeError, RecursionError)
 _KINDS_THAT_NEEDED_LEADER = ("network", "pause", "crash", "restart")
+_OTHER_KEY_SENTENCE = re.compile(
+    r"A read returned a value that was written only to another key\.\n.*\n.* to (.*), not to "
+)
+
+HELD_WITHOUT_EVIDENCE = "recorded by version 0.4.0, whose rules were weaker"
+"""Stands for the evidence of a `held` that was stored without any."""
 
 
 def translate_spec(data: Any, path: str = "") -> Any:
@@ -96,12 +106,45 @@ def translate_event(event: Event) -> Event:
 
 def translate_results(stored: dict[str, Any]) -> dict[str, Any]:
     """Translate the parsed content of a `results.json` to the current format. Damaged parts stay as they are."""
-    if stored.get("format", 1) == 1:
-        with suppress(AttributeError, LookupError, TypeError, RecursionError):
-            if "cell" in stored:  # the run has format 1 too
-                stored = translate_spec(stored)
-            return {**stored, "guarantees": translate_counts(stored.get("guarantees"))}
+    if stored.get("format", 1) != 1:
+        return stored
+    if "cell" in stored:  # the run has format 1 too
+        with suppress(*_DAMAGED):
+            stored = translate_spec(stored)
+    for part in ("system", "workload"):
+        with suppress(*_DAMAGED):
+            stored = {**stored, part: _with_stated_options(stored[part], stored["case"])}
+    with suppress(*_DAMAGED):
+        stored = {**stored, "guarantees": translate_counts(stored.get("guarantees"))}
+    with suppress(*_DAMAGED):
+        checks = [
+            {**check, "findings": list(map(_with_facts, check.get("findings", ())))} for check in stored["checks"]
+        ]
+        stored = {**stored, "checks": checks}
     return stored
+
+
+def _with_stated_options(part: dict[str, Any], case: str) -> dict[str, Any]:
+    """Add the options that the campaign has stated. In a run of format 1, only the name of the case shows them."""
+    named = [option for option in part["options"] if f"({option}=" in case or f" {option}=" in case]
+    return {**part, "stated": list(dict.fromkeys([*part.get("stated", ()), *named]))}
+
+
+def _with_facts(finding: dict[str, Any]) -> dict[str, Any]:
+    """Add the fields of a finding that only its sentence states."""
+    sentence = finding.get("sentence", "")
+    if IGNORED_ON_MISSING_KEY in sentence:
+        return {**finding, "ignores_expected_value": True}
+    if other_key := _OTHER_KEY_SENTENCE.match(sentence):
+        return {"other_key": other_key[1], **finding}
+    return finding
+
+
+def explain_former_rule(zero: str | None) -> str:
+    """Explain a cell whose stored reason is no rule. `zero` is the phrase of the count that has replaced the rule."""
+    if zero:
+        return f"An earlier version did not count such runs ({zero}). Let a search run longer."
+    return "Version 0.4.0 recorded no reason. Run again."
 
 
 def translate_counts(data: Any) -> Any:

@@ -32,6 +32,7 @@ from rashomon.harness.diagnosis.cell_evidence import NO_DEQUEUE, PHRASE_BY_ZERO,
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
 from rashomon.harness.diagnosis.fault_kinds import CRASH, NO_FAULT, POWER_LOSS, PROMOTION, RESTART, in_order
 from rashomon.harness.diagnosis.held_rules import ALL_DELIVERED, RULE_BY_NAME, RULES
+from rashomon.harness.earlier_formats import HELD_WITHOUT_EVIDENCE, explain_former_rule
 from rashomon.harness.history.counts import LEADER_HITS, TAKEOVERS, Counts
 from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.text import counted, join_names
@@ -48,7 +49,6 @@ _NO_CLEAN_STOP = (
     "No run has stopped a replica cleanly; a restart after a kill counts as a crash. Add `restart` to `faults`, or let a "
     "search run longer."
 )
-_EARLIER_RULES = "recorded by version 0.4.0, whose rules were weaker"
 _ONLY_WITH_OTHERS = "A violation has occurred only next to other clusters so far. Search again with --jobs 1 --seed N."
 _NEVER_RESTARTED = "The replicas did not return after all had been down, so their data was not checked."
 _HIDDEN_BY_OUTAGE = (WRITES_KEPT, DELETES_KEPT, READS_CURRENT)
@@ -60,7 +60,6 @@ _NO_FAILOVER = (
     "No failover was tested, because no replica took over from the leader. If an operator promotes a standby, add that "
     "command to the system description as `promote`."
 )
-_NO_REASON = "Version 0.4.0 recorded no reason. Run again."
 
 
 @dataclass(frozen=True)
@@ -371,7 +370,7 @@ class TableBuilder:
         met = self._met_by_cell.get((guarantee, kind))
         others = self._earlier_runs_by_cell[guarantee, kind]
         if met is None:
-            evidence, thin = test.detail or _EARLIER_RULES, ""
+            evidence, thin = test.detail or HELD_WITHOUT_EVIDENCE, ""
             others -= 1
         else:
             evidence = describe_evidence(guarantee, kind, met, self._held_runs_by_cell[guarantee, kind])
@@ -396,15 +395,13 @@ def _open_cell(kind: str, state: CellState, reason: str, run: str = "") -> Cell:
 def _explain(rule: str, detail: str = "") -> str:
     if rule in RULE_BY_NAME:
         return RULE_BY_NAME[rule].explain(detail)
-    if rule in PHRASE_BY_ZERO:  # it was a rule
-        return f"An earlier version did not count such runs ({PHRASE_BY_ZERO[rule]}). Let a search run longer."
-    return _NO_REASON
+    return explain_former_rule(PHRASE_BY_ZERO.get(rule))
 
 
 def _weight(test: GuaranteeTest | MissedTest) -> tuple[int, float]:
     """Return a sort key under which the result that decides a cell comes last.
 
-    A `held` of version 0.4.0, which has no `detail`, yields to anything that a newer run says about its cell.
+    A `held` without `detail` has no evidence, and yields to anything that another run says about its cell.
     """
     if isinstance(test, MissedTest) or test.outcome == "unknown":
         return (

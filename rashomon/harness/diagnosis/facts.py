@@ -7,12 +7,11 @@ from a finding's sentence.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY, RESURRECTED_KEY
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.checkers.guarantees import LOSSES, MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, ReplicaExit
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
@@ -29,10 +28,6 @@ MAY_MISS_A_CHANGE = frozenset(
     }
 )
 """The anomalies in whose proofs an operation may have missed a change."""
-_STORED_OTHER_KEY = re.compile(
-    r"A read returned a value that was written only to another key\.\n.*\n.* to (.*), not to "
-)
-"""Matches the sentence that versions up to 0.6.0 stored for a value of another key."""
 
 _Operation = Mapping[str, Any]
 
@@ -43,10 +38,6 @@ def with_facts(checks: Sequence[CheckResult]) -> list[CheckResult]:
 
 
 def _with_facts(finding: Finding) -> Finding:
-    if IGNORED_ON_MISSING_KEY in finding.sentence:
-        return replace(finding, ignores_expected_value=True)
-    if stored := _STORED_OTHER_KEY.match(finding.sentence):
-        return replace(finding, other_key=finding.other_key or stored[1])
     if finding.anomaly == CRASHED and finding.replica_exit is None:
         replica, _, description = finding.sentence.partition(" ")
         return replace(finding, replica_exit=ReplicaExit.parse(replica, description))

@@ -151,28 +151,25 @@ def setup_rows(result: RunResult, faults: Sequence[RecordedInjection]) -> list[S
     bugs = [f"seeded bug: {bug}" for bug in as_sentences(result.system.bugs)]
     kinds = list(dict.fromkeys(fault.fault for fault in faults))
     parts = (
-        ("System", result.system.name, *_split_options(result.system, PROTOCOLS, result.case, bugs)),
+        ("System", result.system.name, *_split_options(result.system, PROTOCOLS, bugs)),
         ("State machine", result.machine, "", ""),  # a run with transactions has none
-        ("Workload", result.workload.name, *_split_options(result.workload, WORKLOADS, result.case)),
+        ("Workload", result.workload.name, *_split_options(result.workload, WORKLOADS)),
         ("Faults", result.nemesis, ", ".join(kinds) if len(kinds) > 1 else "", ""),
     )
     return [SetupRow(title, name_with_options(name), details, rest) for title, name, details, rest in parts if name]
 
 
-def _split_options(part: Named, registry: Registry, case: str, remarks: Sequence[str] = ()) -> tuple[str, str]:
+def _split_options(part: Named, registry: Registry, remarks: Sequence[str] = ()) -> tuple[str, str]:
     """Format the `remarks` with the options that differ from their defaults, and separately the other options.
 
     The defaults of a user's part are unknown unless its code is already imported. An option then counts as changed if the
-    campaign stated it. Runs of format 1 record that only in the name of their `case`.
+    campaign stated it.
     """
     declared = _declared_defaults(part.name, registry)
     changed: dict[str, Any] = {}
     unchanged: dict[str, Any] = {}
     for option, value in part.options.items():
-        if option in declared:
-            is_changed = value != declared[option]
-        else:
-            is_changed = option in part.stated or f"({option}=" in case or f" {option}=" in case
+        is_changed = value != declared[option] if option in declared else option in part.stated
         (changed if is_changed else unchanged)[option] = value
     return ", ".join(filter(None, [*remarks, format_options(changed)])), format_options(unchanged)
 

@@ -2,15 +2,27 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, ReplicaExit
 from rashomon.harness.diagnosis.facts import with_facts
+from rashomon.harness.report.parse_results import parse_results
 
 
 def completed(finding):
     return with_facts([CheckResult("mine", "violation", "", [finding])])[0].findings[0]
+
+
+def stored_in_format_1(anomaly, sentence):
+    check = {
+        "checker": "linearizable",
+        "verdict": "violation",
+        "findings": [{"anomaly": anomaly, "sentence": sentence}],
+    }
+    return parse_results(Path(), {"format": 1, "checks": [check]}).findings[0]
 
 
 def proof_of(*rows):
@@ -109,7 +121,7 @@ def test_a_stored_value_of_another_key_is_read_from_its_sentence():
         "p1 read 7 (n1) between 2.000 s and 3.000 s.\n"
         "p0 wrote 7 to k2.0, not to k1.0."
     )
-    assert completed(Finding("linearizable", "value from nowhere", sentence)).other_key == "k2.0"
+    assert stored_in_format_1("value from nowhere", sentence).other_key == "k2.0"
 
 
 @pytest.mark.parametrize(
@@ -130,6 +142,4 @@ def test_a_read_that_begins_at_the_acknowledgment_of_a_write_can_miss_it():
 
 
 def test_a_stored_cas_that_ignored_its_expected_value_is_read_from_its_sentence():
-    assert completed(
-        Finding("linearizable", "cas on a stale value", f"It failed.\n{IGNORED_ON_MISSING_KEY}")
-    ).ignores_expected_value
+    assert stored_in_format_1("cas on a stale value", f"It failed.\n{IGNORED_ON_MISSING_KEY}").ignores_expected_value

@@ -132,3 +132,9 @@ def test_a_damaged_search_is_reported(tmp_path, damaged):
 def test_a_later_format_is_reported(tmp_path):
     _, resumption = resume(tmp_path, format=4)
     assert "a format that this version cannot read" in resumption.notes[0]
+
+
+@pytest.mark.parametrize(("line", "count"), [("ready", 2), ("GET /kv/rashomon-probe", 0)])
+def test_a_saved_event_that_the_harness_has_caused_counts_as_unseen(line, count):
+    event = {"subject": 0, "trigger": {"log": line}, "count": 2, "seen_in": ENTRY, "keeps_faults": True}
+    assert read_state(saved(moments=[event])).moments[0].count == count

@@ -15,8 +15,9 @@ from rashomon.cli.output.real_coverage import describe_recheck
 from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
 from rashomon.harness.crash_points import ANY, HeldCall
 from rashomon.harness.diagnosis.held_rules import DECIDED
+from rashomon.harness.explore.real.earlier_formats import add_takeovers
 from rashomon.harness.explore.real.findings import add_findings, count_attempt
-from rashomon.harness.explore.real.rechecks import Rechecks, add_takeovers
+from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.state import (
     REPETITIONS,
     EarlierFinding,

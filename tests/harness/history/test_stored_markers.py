@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.diagnosis.facts import with_facts
+from pathlib import Path
+
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
+from rashomon.harness.report.parse_results import parse_results
 
 
 def test_the_notes_that_divide_a_history_keep_their_text() -> None:
@@ -14,6 +15,6 @@ def test_the_notes_that_divide_a_history_keep_their_text() -> None:
 def test_a_stored_finding_about_an_ignored_expected_value_is_recognized() -> None:
     phrase = "the system ignored the expected value of a cas on a key that had no acknowledged write yet"
     sentences = [f"p1 replaced 1 -> 2 by cas: {phrase} (see the manual)", "p1 replaced 1 -> 2 by cas"]
-    stored = [Finding("linearizable", "lost write", sentence) for sentence in sentences]
-    (check,) = with_facts([CheckResult("linearizable", "violation", "", stored)])
+    stored = [{"anomaly": "lost write", "sentence": sentence} for sentence in sentences]
+    (check,) = parse_results(Path(), {"format": 1, "checks": [{"checker": "linearizable", "findings": stored}]}).checks
     assert [finding.ignores_expected_value for finding in check.findings] == [True, False]

@@ -164,6 +164,12 @@ def test_the_options_of_a_run_of_format_1_are_shown_by_their_current_names():
     assert (row.details, row.defaults) == ("replication=async", "failure_timeout_seconds=0.75")
 
 
+def test_the_case_of_a_run_of_format_1_says_which_options_of_a_foreign_system_were_stated():
+    system = {"name": "foreign_system:Store", "options": {"a": 1, "b": 2}}
+    row = setup_rows(parse_results(Path("run"), {"cell": "Store(b=2), register", "protocol": system}), [])[0]
+    assert (row.details, row.defaults) == ("b=2", "a=1")
+
+
 def test_the_options_of_a_foreign_system_are_folded_without_importing_it(tmp_path, monkeypatch):
     (tmp_path / "foreign_system.py").write_text("class Store: ...")
     monkeypatch.syspath_prepend(tmp_path)

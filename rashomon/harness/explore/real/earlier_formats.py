@@ -11,24 +11,41 @@ import hashlib
 import json
 import shutil
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from pydantic_core import from_json, to_json
 
 from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence
 from rashomon.harness.earlier_formats import translate_counts
 from rashomon.harness.explore.real.choice import split_named
 from rashomon.harness.explore.real.findings import planned_damage, settled_sightings
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.programs import code_files
+from rashomon.harness.explore.real.rechecks import own_kinds
 from rashomon.harness.explore.real.state import RealFinding, SearchState, SuspectedStep, Version
 from rashomon.harness.explore.real.steps import step_runs
 from rashomon.harness.explore.real.subject import WITHOUT_MODEL, Entry, Subject
+from rashomon.harness.explore.real.trigger_events import is_from_harness
 from rashomon.harness.explore.saved_searches import digest_file, digest_settings
+from rashomon.harness.history import counts
+from rashomon.harness.history.counts import Counts
+from rashomon.harness.history.faults import find_injections
+from rashomon.harness.report.run_directory import read_run_directory
 from rashomon.harness.runs.directories import referenced_files
 from rashomon.harness.sources import files_of_system, short_name
+from rashomon.harness.spec.run import RunSpec
 
+FORMER_WORKLOAD_OPTIONS = {"shared_keys": False, "processes_per_key": 1}
+"""The workload options that only earlier searches have set."""
+FINGERPRINT_MISMATCH = (
+    (
+    "an earlier version of Rashomon saved it, and a file's content, path or modification time has changed since"
+)
+)
+"""The reason for not resuming a search that has no digests of single files."""
 _RENAMED_STAGES = {"steps": "isolation", "needs no fault": "shown by control"}
 
 
@@ -66,6 +83,9 @@ def _translate(saved: dict[str, Any]) -> SearchState:
 
 
 def _validate(translated: dict[str, Any]) -> SearchState:
+    for event in translated.get("moments", []):
+        if is_from_harness(*event["trigger"].values()):
+            event["count"] = 0  # an event that has not occurred triggers no fault
     return SearchState.model_validate_json(to_json({**translated, "format": 3}))
 
 
@@ -143,6 +163,18 @@ def has_guessed_program_changed(name: str, digest: str, here: Path, results: Pat
     digests = [digest_settings(list(map(digest_file, group))) for group in groups if group]
     digests += [digest_file(Path(program)) for program in [shutil.which(name)] if program]
     return bool(digests) and digest not in digests
+
+
+def add_takeovers(finding: RealFinding, case: RunSpec) -> None:
+    """Count the takeovers in the stored run of a finding, if the version that saved the finding did not count them."""
+    if finding.met and counts.TAKEOVERS in finding.met.by_name:
+        return
+    with suppress(Exception):  # the files of a run may contain anything
+        run = read_run_directory(Path(finding.folder))
+        rows = GuaranteeEvidence(case, run.events, find_injections(run.events), False, run.statuses).counts.faults
+        if known := [row.takeovers for row in rows if row.takeovers is not None and row.kind in own_kinds(finding)]:
+            finding.met = finding.met or Counts()
+            finding.met.by_name[counts.TAKEOVERS] = max(known)
 
 
 def add_missing_damage(state: SearchState) -> None:

@@ -13,25 +13,19 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
 
 from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
 from rashomon.harness.crash_points import ANY, files_of_point
 from rashomon.harness.diagnosis.cell_evidence import KEPT, format_size
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT
-from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence
 from rashomon.harness.diagnosis.held_rules import RULE_BY_NAME, explain_shortfall
 from rashomon.harness.explore.real.point_runs import with_more_points
 from rashomon.harness.explore.real.state import EarlierFinding, Purpose, RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import MIB, Counts
-from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.point_coverage import PointCoverage
-from rashomon.harness.report.run_directory import read_run_directory
-from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted, join_names
 
 _ATTEMPTS_PER_REPEAT = 2
@@ -86,16 +80,6 @@ class Rechecks:
         )
 
 
-def add_takeovers(finding: RealFinding, case: RunSpec) -> None:
-    """Count the takeovers in the stored run of a finding, if the version that saved the finding did not count them."""
-    with suppress(Exception):  # the files of a run may contain anything
-        run = read_run_directory(Path(finding.folder))
-        rows = GuaranteeEvidence(case, run.events, find_injections(run.events), False, run.statuses).counts.faults
-        if known := [row.takeovers for row in rows if row.takeovers is not None and row.kind in _own_kinds(finding)]:
-            finding.met = finding.met or Counts()
-            finding.met.by_name.setdefault(counts.TAKEOVERS, max(known))
-
-
 def _next_seed(earlier: EarlierFinding) -> int:
     """Return the seeds that have shown the finding, and then new ones."""
     best = earlier.finding.best
@@ -136,7 +120,7 @@ def _why_points_were_missed(earlier: EarlierFinding, coverage: PointCoverage) ->
     return ""
 
 
-def _own_kinds(finding: RealFinding) -> list[str]:
+def own_kinds(finding: RealFinding) -> list[str]:
     """Return the kinds of fault in a finding's run on which its worst damage has depended."""
     planned = finding.best.choice.fault_kinds
     sightings = [sighting for sighting in finding.sightings if sighting.guarantee == finding.guarantee]
@@ -176,7 +160,7 @@ def _why_untested(earlier: EarlierFinding, outcome: RunOutcome) -> str:
     A milder bug may still violate another guarantee.
     """
     finding = earlier.finding
-    kinds = _own_kinds(finding)
+    kinds = own_kinds(finding)
     only_others_failed = outcome.ineffective_kinds and set(kinds).isdisjoint(outcome.ineffective_kinds)
     if not (outcome.faults_took_effect or only_others_failed):
         return "a fault did not take effect"

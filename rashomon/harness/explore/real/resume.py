@@ -22,10 +22,15 @@ from rashomon.harness.campaign.load import SEARCH_STATE
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.explore.real.accepted import is_accepted
 from rashomon.harness.explore.real.choice import RunChoice, split_named
-from rashomon.harness.explore.real.earlier_formats import add_missing_damage, has_guessed_program_changed, read_state
+from rashomon.harness.explore.real.earlier_formats import (
+    FINGERPRINT_MISMATCH,
+    add_missing_damage,
+    add_takeovers,
+    has_guessed_program_changed,
+    read_state,
+)
 from rashomon.harness.explore.real.loaded_files import changed_files, directory_to_observe
 from rashomon.harness.explore.real.programs import digest_programs
-from rashomon.harness.explore.real.rechecks import add_takeovers
 from rashomon.harness.explore.real.relative_paths import relative_system
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.search import Search
@@ -280,7 +285,7 @@ def _unsettled_runs(saved: SearchState, subjects: Sequence[Subject], has_campaig
 def _describe_mismatch(saved: SearchState, current: SearchState, changed_programs: Sequence[str]) -> str:
     if saved.digests:
         return describe_changes(saved.digests, current.digests | dict.fromkeys(changed_programs, ""))
-    return "an earlier version of Rashomon saved it, and a file's content, path or modification time has changed since"
+    return FINGERPRINT_MISMATCH
 
 
 def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: Path) -> SearchState | None:

@@ -19,6 +19,7 @@ from rashomon.harness.explore.real.choice import (
     schedule_of,
     split_named,
 )
+from rashomon.harness.explore.real.earlier_formats import FORMER_WORKLOAD_OPTIONS
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, MILD_LATENCY, OPTIONAL_PATTERNS, PROMOTIONS
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
@@ -27,8 +28,8 @@ from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE
 
 _ADDED_OPTIONS = {DELETE: 1, SINGLE_WRITE: 1}
-_CHOSEN_OPTIONS = {**_ADDED_OPTIONS, "mixed_keys": True, "cas": 0, "shared_keys": False, "processes_per_key": 1}
-"""The workload options that a search sets. Only earlier versions set the last two."""
+_CHOSEN_OPTIONS = {**_ADDED_OPTIONS, "mixed_keys": True, "cas": 0, **FORMER_WORKLOAD_OPTIONS}
+"""The workload options that a search sets."""
 _SCHEDULE_KEYS = {"every_seconds", "first_seconds", "at_seconds", "trigger"}
 _CHOSEN_KEYS = {*_SCHEDULE_KEYS, "for_seconds", "weight", "target"}
 

@@ -10,7 +10,7 @@ from rashomon.harness.explore.real.playbook import REACTIONS
 from rashomon.harness.explore.real.point_search import PointSearch
 from rashomon.harness.explore.real.state import Purpose, SavedTrigger, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.explore.real.trigger_events import has_room_for, is_from_harness
+from rashomon.harness.explore.real.trigger_events import has_room_for
 
 _MIN_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
 
@@ -42,8 +42,6 @@ class TriggerSearch:
         with_points = {number for number in range(len(self._plans)) if self._points.has_points(number)}
         for number in sorted(range(len(events)), key=order):
             event = events[number]
-            if is_from_harness(*event.trigger.values()):  # an earlier version may have saved it
-                continue
             if _event_kind(event) == "file" and event.subject in with_points:
                 continue
             may_occur = event.keeps_faults or _event_kind(event) == "file"  # without faults few lines are logged
