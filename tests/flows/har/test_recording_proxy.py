@@ -132,6 +132,16 @@ def test_streams_and_unfinished_requests_delay_nothing(proxied):
 
 
 @pytest.mark.parametrize("proxied", [False, True], indirect=True, ids=["plain", "tls"])
+@pytest.mark.parametrize("framing", [b"Content-Length: 9" + END, b"Transfer-Encoding: chunked" + END + b"9\r\n"])
+def test_a_response_that_is_cut_off_closes_the_connection_of_the_client(proxied, framing):
+    client = proxied.send("GET /orders HTTP/1.1")
+    with proxied.accept() as application:
+        application.sendall(message("HTTP/1.1 103 Early Hints") + b"HTTP/1.1 200 OK\r\n" + framing + b"half")
+    with client.makefile("rb") as stream:
+        received = stream.read()
+    assert received.startswith(b"HTTP/1.1 200 OK") and received.rstrip().endswith(b"half")
+
+
 def test_a_websocket_passes_through(proxied):
     upgrade = ("Connection: Upgrade", "Upgrade: websocket")
     client = proxied.send("GET /live HTTP/1.1", *upgrade)
