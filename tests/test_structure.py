@@ -24,7 +24,6 @@ SPECIAL_CASES = {
     ("system", "harness/report/page.py"): 1,
     ("system", "harness/runs/checked_clients.py"): 1,
     ("system", "harness/sources.py"): 1,
-    ("system", "harness/clusters/capabilities.py"): 1,  # sets `RunContext.is_described` for users' faults
     # Commands that exist only for systems that are described in YAML.
     ("system", "cli/check_client.py"): 1,
     # Programs that speak Maelstrom's protocol.

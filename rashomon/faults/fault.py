@@ -112,8 +112,6 @@ class RunContext:
     """The roles that replicas may report, as far as they are known. Each role is a valid fault target."""
     can_be_simulated: bool = True
     """Whether the system can also run on a simulated cluster. If not, error messages must not suggest a simulation."""
-    is_described: bool = False
-    """Whether the system is an external system, defined by a YAML system description and a client class."""
     membership_requirements: str = ""
     """A phrase that says what the user must add to enable membership changes. It is empty if the user cannot enable them."""
     lacks_sync_tracing: bool = False

@@ -189,8 +189,6 @@ def _tests_for_workload(node: ast.AST, constants: dict[str, str]) -> bool:
 
 
 def _tests_for_system(node: ast.AST) -> bool:
-    if isinstance(node, ast.Attribute):
-        return node.attr == "is_described"
     if not (isinstance(node, ast.Call) and isinstance(node.func, ast.Name)):
         return False
     if node.func.id in ("isinstance", "issubclass"):

@@ -20,7 +20,6 @@ from rashomon.harness.clusters.call_connection import why_no_call_server
 from rashomon.harness.clusters.disks.support import why_no_disk_errors
 from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
 from rashomon.harness.errors import MissingAbility
-from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.interception import Interception, interception_for
 from rashomon.harness.systems.promotion_commands import can_promote
 from rashomon.harness.systems.system import System
@@ -129,7 +128,6 @@ def run_context(
         can_be_simulated=can_be_simulated and not system.has_program_clocks,  # these would have the same limits there
         runs_scripts=system.runs_scripts,
         has_promote_command=can_promote(system),
-        is_described=isinstance(system, ExternalSystem),
         may_observe_roles=system.client_interface is not None,
         can_trace_writes=system.client_interface is not None,
         has_containers=system.needs_docker,

@@ -98,7 +98,6 @@ class SlotRound:
     key: tuple[str, int]
     entry: list[Any]
     """The proposed request, as `[client, sequence, operation]`."""
-    since: float
     acks: set[str] = field(default_factory=set)
 
 
@@ -270,7 +269,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
                 self._reply(key, known)
                 continue
             entry = [*key, self.waiting[key].requests[0].operation]
-            self.round = SlotRound(self.applied + 1, key, entry, self.io.now())
+            self.round = SlotRound(self.applied + 1, key, entry)
             self._write_acked(self.round.slot, entry)
             self._propose(self.round)
             self._commit_if_enough()
