@@ -102,6 +102,13 @@ def is_locked(directory: Path) -> bool:
     return False
 
 
+def read_end(path: Path, max_bytes: int, start: int = 0) -> str:
+    """Return the text in the last `max_bytes` of a file, without the bytes before the offset `start`. Raises `OSError`."""
+    with path.open("rb") as file:
+        file.seek(max(start, file.seek(0, os.SEEK_END) - max_bytes))
+        return file.read(max_bytes).decode("utf-8", "replace")
+
+
 def exists_or_raise(path: Path) -> bool:
     """Return whether a path exists. Raises `OSError` if that is unknown, as in a directory that this user cannot enter.
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from rashomon.harness.files import is_locked
+from rashomon.harness.files import is_locked, read_end
 from rashomon.harness.report.summary import (
     longest_outage,
     outcome_line,
@@ -120,8 +120,8 @@ def _progress(directory: Path, started: float) -> str:
 
 def _count_events(history: Path) -> int:
     """Return the number of events in a growing history, from the index in its last complete line. 0 if it is unknown."""
-    with suppress(OSError, ValueError, IndexError, RecursionError), history.open("rb") as file:
-        file.seek(max(0, file.seek(0, 2) - _HISTORY_TAIL_BYTES))
-        index = as_integer(as_dictionary(json.loads(file.read().split(b"\n")[-2])).get("index"))
+    with suppress(OSError, ValueError, IndexError, RecursionError):
+        last_line = read_end(history, _HISTORY_TAIL_BYTES).split("\n")[-2]
+        index = as_integer(as_dictionary(json.loads(last_line)).get("index"))
         return 0 if index is None else index + 1
     return 0

@@ -24,6 +24,7 @@ from rashomon.harness.clusters.guard import Guard, start_guard
 from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.clusters.process_ids import is_group_alive, is_stopped
 from rashomon.harness.clusters.records import ClusterRecord
+from rashomon.harness.files import read_end
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import HOST, ProgramEnded
 from rashomon.harness.systems.system import System
@@ -254,9 +255,7 @@ class Children:
         is no log. The bytes before the offset `since` are left out.
         """
         try:
-            with self.log_path(name).open("rb") as log:
-                log.seek(max(since, self.log_path(name).stat().st_size - _LOG_BYTES))
-                return redact(log.read().decode("utf-8", "replace").strip())
+            return redact(read_end(self.log_path(name), _LOG_BYTES, since).strip())
         except OSError:
             return ""
 

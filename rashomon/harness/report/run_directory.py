@@ -16,7 +16,7 @@ from typing import Any
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
 from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.errors import BadInput
-from rashomon.harness.files import reject_links
+from rashomon.harness.files import read_end, reject_links
 from rashomon.harness.history.events import Event, SavedHistory
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report.parse_results import parse_results
@@ -221,7 +221,7 @@ def _read_logs(path: Path, problems: list[str]) -> dict[str, str]:
     logs: dict[str, str] = {}
     for file in [*sorted((path / "logs").glob("*.log"), key=_by_number), path / "harness.log"]:
         try:
-            logs[file.stem] = _tail(file)
+            logs[file.stem] = "\n".join(read_end(file, _LOG_TAIL_BYTES).splitlines()[-LOG_LINES:])
         except FileNotFoundError:
             continue
         except OSError as error:
@@ -232,11 +232,3 @@ def _read_logs(path: Path, problems: list[str]) -> dict[str, str]:
 def _by_number(file: Path) -> tuple[int, str]:
     digits = file.stem.lstrip("n")
     return (int(digits) if digits.isdecimal() else 10**9, file.stem)
-
-
-def _tail(file: Path) -> str:
-    with file.open("rb") as stream:
-        size = stream.seek(0, 2)
-        stream.seek(max(0, size - _LOG_TAIL_BYTES))
-        text = stream.read().decode("utf-8", errors="replace")
-    return "\n".join(text.splitlines()[-LOG_LINES:])

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from pathlib import Path
 
+from rashomon.harness.files import read_end
 from rashomon.harness.systems.death import last_output_of
 from rashomon.secrets.redact import redact
 
@@ -46,9 +47,7 @@ class ScriptProcess:
     def text(self) -> str:
         """Return the end of what this execution has printed, unchanged."""
         try:
-            with self._log.open("rb") as log:
-                log.seek(max(self._log_start, self._log.stat().st_size - _OUTPUT_BYTES))
-                return log.read(_OUTPUT_BYTES).decode("utf-8", "replace")
+            return read_end(self._log, _OUTPUT_BYTES, self._log_start)
         except OSError:
             return ""
 

@@ -41,9 +41,7 @@ from rashomon.harness.spec.run import RunSpec
 FORMER_WORKLOAD_OPTIONS = {"shared_keys": False, "processes_per_key": 1}
 """The workload options that only earlier searches have set."""
 FINGERPRINT_MISMATCH = (
-    (
     "an earlier version of Rashomon saved it, and a file's content, path or modification time has changed since"
-)
 )
 """The reason for not resuming a search that has no digests of single files."""
 _RENAMED_STAGES = {"steps": "isolation", "needs no fault": "shown by control"}
