@@ -19,47 +19,58 @@ with 500 if a proxy cannot listen on its address or there are too many proxies.
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable
-from typing import Any
+from collections.abc import Callable
+from inspect import isawaitable
+from typing import Any, NamedTuple
 
 from rashomon.faults.proxy.errors import ApiError
 from rashomon.faults.proxy.http_server import HttpResponse, ReceivedRequest
-from rashomon.faults.proxy.table import ProxyTable
+from rashomon.faults.proxy.table import ProxyTable, as_objects
 
 VERSION = "2.12.0"
 """The version of Toxiproxy whose API this server implements."""
 
 EXTENSIONS = ("apply", "traffic")
 
-Endpoint = Callable[[ReceivedRequest], Awaitable[HttpResponse]]
+
+class _Endpoint(NamedTuple):
+    action: Callable[..., Any]
+    """Takes the names in the path, and then the parsed body. Returns the response's body, or an awaitable for it."""
+    parse_body: Callable[[bytes], Any] | None = None
+    status: int = 200
 
 
 class Api:
-    """Routes each API request to its endpoint, which passes the request's JSON body to the proxy table."""
+    """Routes each API request to a method of the proxy table."""
 
     def __init__(self, table: ProxyTable) -> None:
         self._table = table
-        # Maps path patterns to their handlers. In a pattern, None matches any name.
-        self._endpoints: dict[tuple[str | None, ...], dict[str, Endpoint]] = {
-            ("version",): {"GET": self._version},
-            ("reset",): {"POST": self._reset},
-            ("populate",): {"POST": self._populate},
-            ("proxies",): {"GET": self._list_proxies, "POST": self._create_proxy},
+        update_proxy = _Endpoint(table.update, _object)
+        update_toxic = _Endpoint(table.update_toxic, _object)
+        # Maps path patterns to their endpoints. In a pattern, None matches any name.
+        self._endpoints: dict[tuple[str | None, ...], dict[str, _Endpoint]] = {
+            ("version",): {"GET": _Endpoint(lambda: {"version": VERSION, "extensions": EXTENSIONS})},
+            ("reset",): {"POST": _Endpoint(table.reset, status=204)},
+            ("populate",): {"POST": _Endpoint(self.populate, bytes, 201)},
+            ("proxies",): {"GET": _Endpoint(table.describe), "POST": _Endpoint(table.create, _object, 201)},
             ("proxies", None): {
-                "GET": self._show_proxy,
-                "POST": self._update_proxy,
-                "PATCH": self._update_proxy,
-                "DELETE": self._delete_proxy,
+                "GET": _Endpoint(lambda proxy: table.proxy(proxy).describe()),
+                "POST": update_proxy,
+                "PATCH": update_proxy,
+                "DELETE": _Endpoint(table.delete, status=204),
             },
-            ("proxies", None, "toxics"): {"GET": self._list_toxics, "POST": self._add_toxic},
+            ("proxies", None, "toxics"): {
+                "GET": _Endpoint(lambda proxy: table.proxy(proxy).describe()["toxics"]),
+                "POST": _Endpoint(table.add_toxic, _object),
+            },
             ("proxies", None, "toxics", None): {
-                "GET": self._show_toxic,
-                "POST": self._update_toxic,
-                "PATCH": self._update_toxic,
-                "DELETE": self._remove_toxic,
+                "GET": _Endpoint(lambda proxy, toxic: table.toxic(proxy, toxic).describe()),
+                "POST": update_toxic,
+                "PATCH": update_toxic,
+                "DELETE": _Endpoint(table.remove_toxic, status=204),
             },
-            ("rashomon", "apply"): {"POST": self._apply},
-            ("rashomon", "traffic"): {"GET": self._traffic},
+            ("rashomon", "apply"): {"POST": _Endpoint(self._apply, _object)},
+            ("rashomon", "traffic"): {"GET": _Endpoint(lambda: {"proxies": table.traffic()})},
         }
 
     async def handle(self, request: ReceivedRequest) -> HttpResponse:
@@ -70,67 +81,18 @@ class Api:
             ):
                 if request.method not in methods:
                     raise ApiError(f"method not allowed, can be {', '.join(methods)}", 405)
-                return await methods[request.method](request)
+                action, parse_body, status = methods[request.method]
+                names = [part for fixed, part in zip(pattern, request.parts, strict=True) if not fixed]
+                result = action(*names, parse_body(request.body)) if parse_body else action(*names)
+                return HttpResponse(status, await result if isawaitable(result) else result)
         raise ApiError("404 page not found", 404)
 
-    async def populate(self, content: bytes) -> list[dict[str, Any]]:
+    async def populate(self, content: bytes) -> dict[str, Any]:
         """Create the proxies of a JSON list, which is the body of `POST /populate` or a configuration file."""
-        bodies = _json(content)
-        if not isinstance(bodies, list) or not all(isinstance(body, dict) for body in bodies):
-            raise ApiError("bad request body: it must be a list of objects", 400)
-        return await self._table.populate(bodies)
+        return {"proxies": await self._table.populate(as_objects(_json(content), "it"))}
 
-    async def _version(self, request: ReceivedRequest) -> HttpResponse:
-        return HttpResponse(200, {"version": VERSION, "extensions": EXTENSIONS})
-
-    async def _reset(self, request: ReceivedRequest) -> HttpResponse:
-        await self._table.reset()
-        return HttpResponse(204)
-
-    async def _populate(self, request: ReceivedRequest) -> HttpResponse:
-        return HttpResponse(201, {"proxies": await self.populate(request.body)})
-
-    async def _list_proxies(self, request: ReceivedRequest) -> HttpResponse:
-        return HttpResponse(200, self._table.describe())
-
-    async def _create_proxy(self, request: ReceivedRequest) -> HttpResponse:
-        return HttpResponse(201, await self._table.create(_object(request)))
-
-    async def _show_proxy(self, request: ReceivedRequest) -> HttpResponse:
-        return HttpResponse(200, self._table.proxy(request.parts[1]).describe())
-
-    async def _update_proxy(self, request: ReceivedRequest) -> HttpResponse:
-        return HttpResponse(200, await self._table.update(request.parts[1], _object(request)))
-
-    async def _delete_proxy(self, request: ReceivedRequest) -> HttpResponse:
-        await self._table.delete(request.parts[1])
-        return HttpResponse(204)
-
-    async def _list_toxics(self, request: ReceivedRequest) -> HttpResponse:
-        return HttpResponse(200, self._table.proxy(request.parts[1]).describe()["toxics"])
-
-    async def _add_toxic(self, request: ReceivedRequest) -> HttpResponse:
-        return HttpResponse(200, await self._table.add_toxic(request.parts[1], _object(request)))
-
-    async def _show_toxic(self, request: ReceivedRequest) -> HttpResponse:
-        return HttpResponse(200, self._table.toxic(request.parts[1], request.parts[3]).describe())
-
-    async def _update_toxic(self, request: ReceivedRequest) -> HttpResponse:
-        body = _object(request)
-        return HttpResponse(200, await self._table.update_toxic(request.parts[1], request.parts[3], body))
-
-    async def _remove_toxic(self, request: ReceivedRequest) -> HttpResponse:
-        await self._table.remove_toxic(request.parts[1], request.parts[3])
-        return HttpResponse(204)
-
-    async def _apply(self, request: ReceivedRequest) -> HttpResponse:
-        changes = _object(request).get("changes")
-        if not isinstance(changes, list) or not all(isinstance(change, dict) for change in changes):
-            raise ApiError("bad request body: changes must be a list of objects", 400)
-        return HttpResponse(200, {"proxies": await self._table.apply(changes)})
-
-    async def _traffic(self, request: ReceivedRequest) -> HttpResponse:
-        return HttpResponse(200, {"proxies": self._table.traffic()})
+    async def _apply(self, body: dict[str, Any]) -> dict[str, Any]:
+        return {"proxies": await self._table.apply(as_objects(body.get("changes"), "changes"))}
 
 
 def _json(content: bytes) -> Any:
@@ -146,8 +108,8 @@ _decoder = json.JSONDecoder(
 )
 
 
-def _object(request: ReceivedRequest) -> dict[str, Any]:
-    body = _json(request.body)
+def _object(content: bytes) -> dict[str, Any]:
+    body = _json(content)
     if not isinstance(body, dict):
         raise ApiError("bad request body: it must be an object", 400)
     return body

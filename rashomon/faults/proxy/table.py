@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from rashomon.faults.proxy.errors import ApiError
 from rashomon.faults.proxy.proxy import Proxy
@@ -18,6 +18,7 @@ MAX_PROXIES = 4096
 """The maximum number of proxies in one server."""
 
 _DEFAULT_LISTEN = "127.0.0.1:0"
+_Value = TypeVar("_Value", str, bool)
 
 
 class ProxyTable:
@@ -73,9 +74,9 @@ class ProxyTable:
         async with self._changing:
             proxy = self.proxy(name)
             shown = proxy.describe()
-            listen = _string_field(body, "listen", shown["listen"])
-            upstream = _string_field(body, "upstream", shown["upstream"])
-            enabled = _boolean_field(body, "enabled", proxy.enabled)
+            listen = _field(body, "listen", shown["listen"])
+            upstream = _field(body, "upstream", shown["upstream"])
+            enabled = _field(body, "enabled", proxy.enabled)
             if not proxy.has_addresses(listen, upstream):
                 proxy.disable()
                 proxy.set_addresses(listen, upstream)
@@ -172,14 +173,11 @@ class ProxyTable:
             return {change.proxy.name: change.proxy.describe() for change in changes}
 
     def _parse_change(self, body: Mapping[str, Any]) -> _ProxyChange:
-        proxy = self.proxy(_string_field(body, "name", ""))
-        given = body.get("toxics") or []
-        if not isinstance(given, list) or not all(isinstance(toxic, dict) for toxic in given):
-            raise ApiError("bad request body: toxics must be a list of objects", 400)
-        toxics = [parse_toxic(toxic) for toxic in given]
+        proxy = self.proxy(_field(body, "name", ""))
+        toxics = [parse_toxic(toxic) for toxic in as_objects(body.get("toxics") or [], "toxics")]
         if len({toxic.name for toxic in toxics}) < len(toxics):
             raise ApiError("toxic already exists", 409)
-        return _ProxyChange(proxy, _boolean_field(body, "enabled", True), toxics)
+        return _ProxyChange(proxy, _field(body, "enabled", True), toxics)
 
 
 class _NewProxy(NamedTuple):
@@ -213,29 +211,27 @@ def _apply(change: _ProxyChange) -> None:
 
 
 def _parse_proxy(body: Mapping[str, Any], where: str) -> _NewProxy:
-    name, upstream = _string_field(body, "name", ""), _string_field(body, "upstream", "")
+    name, upstream = _field(body, "name", ""), _field(body, "upstream", "")
     if not name:
         raise ApiError(f"missing required field: name{where}", 400)
     if not upstream:
         raise ApiError(f"missing required field: upstream{where}", 400)
-    return _NewProxy(
-        name, _string_field(body, "listen", "") or _DEFAULT_LISTEN, upstream, _boolean_field(body, "enabled", True)
-    )
+    return _NewProxy(name, _field(body, "listen", "") or _DEFAULT_LISTEN, upstream, _field(body, "enabled", True))
 
 
-def _string_field(body: Mapping[str, Any], name: str, default: str) -> str:
+def _field(body: Mapping[str, Any], name: str, default: _Value) -> _Value:
+    """Return a field of a request's body, which must have the type of its default."""
     value = body.get(name)
     if value is None:
         return default
-    if not isinstance(value, str):
-        raise ApiError(f"bad request body: {name} must be a string", 400)
+    if not isinstance(value, type(default)):
+        expected = "a string" if isinstance(default, str) else "true or false"
+        raise ApiError(f"bad request body: {name} must be {expected}", 400)
     return value
 
 
-def _boolean_field(body: Mapping[str, Any], name: str, default: bool) -> bool:
-    value = body.get(name)
-    if value is None:
-        return default
-    if not isinstance(value, bool):
-        raise ApiError(f"bad request body: {name} must be true or false", 400)
+def as_objects(value: Any, name: str) -> list[dict[str, Any]]:
+    """Return a part of a request's body. Raises `ApiError` unless it is a list of objects."""
+    if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
+        raise ApiError(f"bad request body: {name} must be a list of objects", 400)
     return value
