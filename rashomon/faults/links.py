@@ -26,7 +26,7 @@ from rashomon.faults.probing import (
     PING_TIMEOUT_SECONDS,
     ExpectedPing,
     expect_failure,
-    expect_ok,
+    measure_healed_links,
     measure_links,
 )
 from rashomon.faults.services import NO_SERVICES, ServiceMap, every_link, services_of
@@ -93,8 +93,7 @@ class LinkFault(Fault):
         context.links.release(injection.number)
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        measurements = measure_links(context, injection.links, injection.number, lambda link: expect_ok(), faulty=False)
-        return measurements.evidence("{} links let pings through again")
+        return measure_healed_links(context, injection).evidence("{} links let pings through again")
 
     @abstractmethod
     def _condition(self, rng: random.Random) -> Condition:

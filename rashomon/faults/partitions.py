@@ -13,7 +13,14 @@ from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.link_ends import NO_CONNECTIONS, ONLY_CLIENT_LINKS, ends_problem, links_between_ends
 from rashomon.faults.links import links_of, missing_links, one_replica_advice
 from rashomon.faults.partition_options import PartitionOptions
-from rashomon.faults.probing import ExpectedPing, expect_failure, expect_lost_response, expect_ok, measure_links
+from rashomon.faults.probing import (
+    ExpectedPing,
+    expect_failure,
+    expect_lost_response,
+    expect_ok,
+    measure_healed_links,
+    measure_links,
+)
 from rashomon.faults.services import every_link, services_of
 from rashomon.faults.sides import choose_sides, sides_problem
 from rashomon.faults.targets import choose_targets, named_containers, target_problem, with_roles, without_routers
@@ -361,8 +368,7 @@ class Partition(Fault):
         context.links.release(injection.number)
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        measurements = measure_links(context, injection.links, injection.number, lambda link: expect_ok(), faulty=False)
-        return measurements.evidence("{} links that were cut let pings through again")
+        return measure_healed_links(context, injection).evidence("{} links that were cut let pings through again")
 
     def _cut_between_sides(self, context: FaultContext, rng: random.Random) -> Cut:
         cluster = context.cluster

@@ -21,7 +21,7 @@ from typing import Any
 from rashomon.faults.claims import FaultActivity, combine_conditions
 from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, Ping
 from rashomon.faults.context import FaultContext
-from rashomon.faults.fault import Evidence
+from rashomon.faults.fault import Evidence, Injection
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.ping_prediction import FAILURE_BY_MODE, dominates, ping_delay, possible_pings
 from rashomon.faults.real_disks import is_left_out
@@ -182,6 +182,11 @@ def measure_links(
         else:
             measurements.skipped.append(reason)
     return measurements
+
+
+def measure_healed_links(context: FaultContext, injection: Injection) -> Measurements:
+    """Ping the links of an injection that has been healed."""
+    return measure_links(context, injection.links, injection.number, lambda link: expect_ok(), faulty=False)
 
 
 def _allow_for_other_faults(context: FaultContext, link: Link, injection: int, expected: ExpectedPing) -> ExpectedPing:

@@ -35,7 +35,7 @@ class Catalog:
         self.root = root
         self.overview = Overview([], unread=None)
         """The result of the latest scan, or the partial result of the first scan."""
-        self._cache = DirectoryCache(root / CACHE_FILE, ResultEntry, ["home/*.py"])
+        self._cache = DirectoryCache(root / CACHE_FILE, ResultEntry)
         self._cached_by_path: dict[str, CachedEntry[ResultEntry]] | None = None
         self._is_saved = True
         self._saved_at = -_SAVE_SECONDS

@@ -100,7 +100,7 @@ def _read_real(file: Path, path: str) -> ResultEntry:
 
 def _real_case(state: SearchState, subject: int) -> ExploredCase:
     runs = [run for run in state.runs if run.subject == subject]
-    findings = [state.findings[number] for number in state.worst_first() if state.findings[number].subject == subject]
+    findings = state.findings_of(subject)
     tally = state.tally(subject)
     has_failed = tally.verdict == "unknown" and runs[-1].verdict == "failed"
     valid = f"{tally.counts['valid']} of {len(runs)} runs were valid"

@@ -30,7 +30,7 @@ from rashomon.harness.engine.traffic import RequestTraffic
 from rashomon.harness.history.flow_trials import HoldPoint
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, describe_target, watched_request
 from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger
-from rashomon.harness.workloads.client_process import ClientProcess, Task, Wait
+from rashomon.harness.workloads.client_process import ClientProcess, Task, Wait, never_retry
 from rashomon.node.machine import Operation
 
 _WATCHED_REQUESTS = 10
@@ -209,7 +209,7 @@ class RequestStepPhases(Phases):
         self._faults.start(choice.fault, self._inject(choice, trigger, None, self._traffic.watch.exchanges()))
         deadline = self._runtime.now() + _KEEP_SENDING_SECONDS
         while outcome and outcome.type == "ok" and self._runtime.now() < deadline and self._faults.running():
-            outcome = yield from client.perform((yield from self._requests.next()), before_retry=_give_up)
+            outcome = yield from client.perform((yield from self._requests.next()), before_retry=never_retry)
         yield from self._wait_for_healing()
 
     def _disturb_message(
@@ -261,8 +261,3 @@ class RequestStepPhases(Phases):
 def _wait(seconds: float) -> Task[None]:
     if (yield Wait(seconds)):
         raise _Stopped
-
-
-def _give_up(seconds: float) -> Task[bool]:
-    yield from ()
-    return True

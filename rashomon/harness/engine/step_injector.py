@@ -10,7 +10,7 @@ from functools import partial
 from rashomon.faults.cluster import Link
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection
-from rashomon.faults.probing import expect_ok, measure_links
+from rashomon.faults.probing import measure_healed_links
 from rashomon.faults.schedule import PlannedInjection, subseed
 from rashomon.faults.services import services_of
 from rashomon.harness.clusters.cluster import RealCluster
@@ -79,5 +79,4 @@ class _LostMessage(Fault):
         self._watch.release("reset")
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        measurements = measure_links(context, injection.links, injection.number, lambda link: expect_ok(), faulty=False)
-        return measurements.evidence("{} links let pings through again")
+        return measure_healed_links(context, injection).evidence("{} links let pings through again")

@@ -21,7 +21,7 @@ from pydantic import TypeAdapter
 
 from rashomon.harness.files import PACKAGE_DIRECTORY, write_atomically
 
-_READERS = ("harness/*.py", "harness/report/*.py", "harness/diagnosis/consistency.py")
+_READERS = ("harness/*.py", "harness/report/*.py", "harness/diagnosis/consistency.py", "home/*.py")
 _SETTLE_SECONDS = 2.0
 """A directory that changed this recently is read again by the next scan, because file times can be this coarse."""
 
@@ -57,8 +57,6 @@ class DirectoryCache(Generic[_Entry]):
 
     file: Path
     entry_type: type[_Entry]
-    readers: Sequence[str] = ()
-    """Patterns for the source files outside the harness that produce the entries."""
 
     def load(self) -> dict[str, CachedEntry[_Entry]]:
         """Return the saved entries by path. They may be outdated, or come from someone else, unless they are current."""
@@ -83,7 +81,7 @@ class DirectoryCache(Generic[_Entry]):
     @cached_property
     def _format(self) -> int:
         """A checksum of the code that produces entries, so that an upgrade discards the cache of the old version."""
-        files = [file for pattern in (*_READERS, *self.readers) for file in sorted(PACKAGE_DIRECTORY.glob(pattern))]
+        files = [file for pattern in _READERS for file in sorted(PACKAGE_DIRECTORY.glob(pattern))]
         return zlib.crc32(b"".join(file.read_bytes() for file in files))
 
 

@@ -96,7 +96,7 @@ def back_off(seconds: float) -> Task[bool]:
     return bool((yield Wait(seconds)))
 
 
-def _give_up(seconds: float) -> Task[bool]:
+def never_retry(seconds: float) -> Task[bool]:
     yield from ()
     return True
 
@@ -409,6 +409,6 @@ class WorkloadClient(ClientProcess):
     def _read_once(self, read: Operation, replica: str) -> Task[Outcome | None]:
         selector = ReplicaSelector([replica], 0, False, rng_for(self.context.seed, "aimed read", self.process))
         self._marks = {AIMED: True}
-        outcome = yield from self.perform(read, selector, _give_up)
+        outcome = yield from self.perform(read, selector, never_retry)
         self._marks = {}
         return outcome

@@ -91,15 +91,12 @@ class MembersInLog:
         """Return the configuration in effect after the entry at `index`, which must not precede the last snapshot."""
         return next(members for members in reversed(self._lists) if members.named_at <= index)
 
-    def replace_from(self, first: int, entries: Sequence[Entry]) -> bool:
-        """Update the configurations after the log from index `first` on has been replaced by `entries`. Returns whether
-        any configuration was added or removed.
-        """
-        before, self._lists = self._lists, [members for members in self._lists if members.named_at < first]
+    def replace_from(self, first: int, entries: Sequence[Entry]) -> None:
+        """Update the configurations after the log from index `first` on has been replaced by `entries`."""
+        self._lists = [members for members in self._lists if members.named_at < first]
         for index, (_, command) in enumerate(entries, first):
             if type(command) is dict:
                 self._lists.append(MemberList(index, command["members"]))
-        return self._lists != before
 
     def begin_after(self, index: int, disks: Disks | None, keeps_later_entries: bool) -> bool:
         """Update the configurations after a snapshot that ends at `index` has been installed. Returns whether the

@@ -58,13 +58,12 @@ class PrivateViews(NamedTuple):
             "caches": list(map(str, cache_directories())),
         }
 
-    def copy_changes(self, name: str, new_name: str) -> Path:
-        """Copy the changes of a view for another view, and return their directory. Raises `ClusterError`."""
+    def copy_changes(self, name: str, new_name: str) -> None:
+        """Copy the changes of a view for another view. Raises `ClusterError`."""
         try:
             _copy_layer(self.cluster / name, self.cluster / new_name)
         except OSError as error:
             raise ClusterError(f"cannot copy the private files of {name}: {error}") from error
-        return self.cluster / new_name
 
     def hidden_paths(self) -> list[Path]:
         """Return the real locations of the data paths, with parents before their children."""

@@ -488,6 +488,10 @@ class SearchState(BaseModel):
         """Return the findings that have not been merged into another, by their indexes."""
         return {number: finding for number, finding in enumerate(self.findings) if finding.merged_into is None}
 
+    def findings_of(self, subject: int) -> list[RealFinding]:
+        """Return the distinct findings of a system, beginning with the worst."""
+        return [self.findings[number] for number in self.worst_first() if self.findings[number].subject == subject]
+
     def worst_first(self) -> list[int]:
         """Return the indexes of the distinct findings, beginning with the worst."""
 
@@ -504,7 +508,7 @@ class SearchState(BaseModel):
         confirmed = {
             finding.folder for finding in self.findings if finding.isolation and finding.isolation.is_confirmed
         }
-        findings = [self.findings[number] for number in self.worst_first() if self.findings[number].subject == subject]
+        findings = self.findings_of(subject)
         worst = {finding.folder for finding in findings[:1] if not finding.is_final}
         numbered = sorted(
             enumerate(self.runs, 1), key=lambda item: (item[1].folder not in confirmed, item[1].folder not in worst)
