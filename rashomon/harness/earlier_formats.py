@@ -111,17 +111,17 @@ def translate_results(stored: dict[str, Any]) -> dict[str, Any]:
     if "cell" in stored:  # the run has format 1 too
         with suppress(*_DAMAGED):
             stored = translate_spec(stored)
+    translated = dict(stored)
     for part in ("system", "workload"):
         with suppress(*_DAMAGED):
-            stored = {**stored, part: _with_stated_options(stored[part], stored["case"])}
+            translated[part] = _with_stated_options(stored[part], stored["case"])
     with suppress(*_DAMAGED):
-        stored = {**stored, "guarantees": translate_counts(stored.get("guarantees"))}
+        translated["guarantees"] = translate_counts(stored["guarantees"])
     with suppress(*_DAMAGED):
-        checks = [
+        translated["checks"] = [
             {**check, "findings": list(map(_with_facts, check.get("findings", ())))} for check in stored["checks"]
         ]
-        stored = {**stored, "checks": checks}
-    return stored
+    return translated
 
 
 def _with_stated_options(part: dict[str, Any], case: str) -> dict[str, Any]:

@@ -97,7 +97,8 @@ class ProgramSource(CodeSource):
         located, program, arguments = dict(options), options.get("bin"), options.get("args")
         if program and isinstance(program, str):
             path = _absolute(directory, program)
-            on_path = None if "/" in program or "\0" in program or _is_file(path) else shutil.which(program)
+            is_file = os.path.isfile(path)  # noqa: PTH113 - `Path.is_file` raises if a name is too long
+            on_path = None if "/" in program or "\0" in program or is_file else shutil.which(program)
             located["bin"] = str(path if on_path is None else _absolute(Path(), on_path))
         if isinstance(arguments, list):
             located["args"] = [_locate_argument(argument, directory) for argument in arguments]
@@ -147,17 +148,11 @@ def _find_relative(directory: Path, name: str) -> Path:
     return next((path for path in moved if os.access(path, os.F_OK)), directory / name)
 
 
-def _is_file(path: Path) -> bool:
-    with suppress(OSError):  # an argument may be too long to be a file name
-        return path.is_file()
-    return False
-
-
 def hash_command(command: list[str]) -> str:
     """Return the SHA-256 of a program's file and of the files that its arguments name. Unreadable files are left out."""
     digest = hashlib.sha256()
     for path in map(Path, command):
-        if path.is_absolute() and _is_file(path):
+        if path.is_absolute() and os.path.isfile(path):  # noqa: PTH113 - `Path.is_file` raises if a name is too long
             with suppress(OSError), path.open("rb") as file:
                 digest.update(hashlib.file_digest(file, "sha256").digest())
     return digest.hexdigest()

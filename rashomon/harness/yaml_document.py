@@ -281,3 +281,8 @@ def _models_in(annotation: Any) -> list[Any]:
     annotation = get_args(annotation)[0] if get_origin(annotation) is Annotated else annotation
     choices = get_args(annotation) if isinstance(annotation, UnionType) else (annotation,)
     return [choice for choice in choices if hasattr(choice, "model_fields")]
+
+
+def to_list(value: Any) -> list[Any]:
+    """Return a value that may be written as one item or as a list of items, as a list."""
+    return value if isinstance(value, list) else [value]

@@ -14,7 +14,6 @@ cluster share it.
 
 from __future__ import annotations
 
-import json
 import os
 import time
 from collections.abc import Sequence
@@ -22,6 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.node.durable import write_all
+from rashomon.node.journal import encode
 from rashomon.node.protocol import Outcome, Record, Request
 
 LIMIT_BYTES = 256 * 1024 * 1024
@@ -40,21 +40,21 @@ class ActionLog:
             self._write(b"\n")  # a kill left the last line incomplete
 
     def append(self, record: Record) -> None:
-        self._actions.append(b'["append","",%b,null]' % _encode(record))
+        self._actions.append(b'["append","",%b,null]' % encode(record))
 
     def compact(self, records: Sequence[Record]) -> None:
-        self._actions.append(b'["compact","",%b,null]' % _encode(list(records)))
+        self._actions.append(b'["compact","",%b,null]' % encode(list(records)))
 
     def send(self, peer: str, kind: str, message: bytes) -> None:
-        self._actions.append(b'["send",%b,%b,%b]' % (_encode(peer), message, _encode(kind)))
+        self._actions.append(b'["send",%b,%b,%b]' % (encode(peer), message, encode(kind)))
 
     def reply(self, request: Request, outcome: Outcome, position: int | None) -> None:
         response = [outcome.type, outcome.result]
-        self._actions.append(_encode(["reply", "", _request(request), [response, position]]))
+        self._actions.append(encode(["reply", "", _request(request), [response, position]]))
 
     def request(self, request: Request) -> None:
         """Record that a request is about to be handled. The line is written immediately, with its own timestamp."""
-        self._write_line("request", _encode(_request(request)))
+        self._write_line("request", encode(_request(request)))
 
     def note(self, kind: str, value: Any) -> None:
         """Write an event of the given kind immediately.
@@ -63,7 +63,7 @@ class ActionLog:
         offset, and its rate), `state` (`value` holds the arguments of `Io.state_changed`), `log` (`value` holds the
         text of `Io.log`), `wiped` and `newcomer`.
         """
-        self._write_line(kind, _encode(value))
+        self._write_line(kind, encode(value))
 
     def flush(self) -> None:
         """Write the buffered actions. Call this after syncing the journal and before releasing messages and replies."""
@@ -88,7 +88,3 @@ class ActionLog:
 
 def _request(request: Request) -> list[Any]:
     return [request.client, request.sequence, request.operation, request.token]
-
-
-def _encode(value: Any) -> bytes:
-    return json.dumps(value, separators=(",", ":"), allow_nan=False).encode("ascii")

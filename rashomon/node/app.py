@@ -78,11 +78,12 @@ from flask import Flask, Response, request
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from werkzeug.exceptions import HTTPException
 
+from rashomon.node.journal import encode
 from rashomon.node.kv_service import add_kv_service
 from rashomon.node.links import TOKEN_HEADER
 from rashomon.node.machine import Operation
 from rashomon.node.replica import BadProvision, Provision, Replica, ReplicaName, RunningParts, first_problem
-from rashomon.node.runtime import Busy, encode
+from rashomon.node.runtime import Busy
 from rashomon.node.server import reject_browser_requests
 
 BODY_LIMIT_BYTES = 64 * 1024 * 1024

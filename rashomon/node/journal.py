@@ -172,8 +172,13 @@ class _Frame(NamedTuple):
     end: int
 
 
+def encode(value: object) -> bytes:
+    """The value as JSON text. Raises `TypeError` or `ValueError` if it isn't a JSON value."""
+    return json.dumps(value, separators=(",", ":"), allow_nan=False).encode("ascii")
+
+
 def _frame(number: int, record: Record) -> bytes:
-    payload = json.dumps(record, separators=(",", ":"), allow_nan=False).encode("ascii")
+    payload = encode(record)
     return _HEADER.pack(_FRAME_MAGIC, len(payload), number, _checksum(number, payload)) + payload
 
 

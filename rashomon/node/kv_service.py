@@ -19,9 +19,10 @@ from urllib.parse import quote, urlsplit
 
 from flask import Flask, Response, request
 
+from rashomon.node.journal import encode
 from rashomon.node.machine import Operation
 from rashomon.node.replica import Replica
-from rashomon.node.runtime import Busy, encode
+from rashomon.node.runtime import Busy
 
 MAX_REQUEST_SECONDS = 10.0
 """The time limit for a `/kv/KEY` request, including the wait for a leader and for the leader's response."""

@@ -21,13 +21,13 @@ import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count
-from typing import Any, NoReturn, TypedDict
+from typing import NoReturn, TypedDict
 from typing import Protocol as Interface
 
 from rashomon.node.action_log import ActionLog
 from rashomon.node.clock import SkewableClock, Timers
 from rashomon.node.event_queue import Event, EventQueue, Received
-from rashomon.node.journal import Journal, JournalFailed
+from rashomon.node.journal import Journal, JournalFailed, encode
 from rashomon.node.links import LinkCounters
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.protocol import (
@@ -462,11 +462,6 @@ class Runtime:
 
 def _raise_protocol_error(message: str) -> NoReturn:
     raise ProtocolError(message)
-
-
-def encode(value: Any) -> bytes:
-    """The value as JSON text. Raises `TypeError` or `ValueError` if it isn't a JSON value."""
-    return json.dumps(value, separators=(",", ":"), allow_nan=False).encode("ascii")
 
 
 def encode_outcome(outcome: Outcome) -> bytes:

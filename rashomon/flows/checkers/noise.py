@@ -17,6 +17,7 @@ from rashomon.flows.checkers.layout import ArrayRow, FieldValue, StateLayout, Tr
 from rashomon.flows.checkers.times import TimeDistance, UsualDistances, distance_of
 from rashomon.harness.history.flow_trials import FlowPlan
 from rashomon.harness.history.flow_values import CHANGE
+from rashomon.harness.history.values import is_boolean_or_null
 
 _NOISE = "<varies>"
 
@@ -298,4 +299,4 @@ def _whole_rows(cells_by_row: dict[ArrayRow, list[str]]) -> dict[ArrayRow, tuple
 def _as_text(value: Any) -> str:
     if isinstance(value, float) and value.is_integer():
         return str(int(value))
-    return json.dumps(value) if value is None or isinstance(value, bool) else str(value)
+    return json.dumps(value) if is_boolean_or_null(value) else str(value)

@@ -14,6 +14,7 @@ from rashomon.flows.har.routes import mask_path, printable
 from rashomon.harness.systems.executables.http_requests import LOGIN_PAGE
 from rashomon.harness.systems.http.steps import redact_url
 from rashomon.harness.word_lists import ERROR_CLASS, ERROR_KEY, FAILURE_WORD, REFUSAL_WORD, SUCCESS_KEY
+from rashomon.harness.yaml_document import to_list
 from rashomon.secrets.redact import redact
 
 _CLASSES = re.compile(r"""<\w+\s([^<>]*?\bclass=["']([^"'<>]*)["'][^<>]*)>(?!\s*</)""")
@@ -94,7 +95,7 @@ def _describe(response: LiteralResponse) -> str:
 def _graphql_errors(document: Any) -> list[Any]:
     return [
         result["errors"]
-        for result in (document if isinstance(document, list) else [document])
+        for result in to_list(document)
         if isinstance(result, dict) and result.get("errors") and result.keys() <= {"data", "errors", "extensions"}
     ]
 

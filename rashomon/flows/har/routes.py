@@ -13,6 +13,7 @@ from rashomon.flows.har.names import looks_random, words_of
 from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.text import shorten
 from rashomon.harness.word_lists import ACCOUNT_CHANGE, LOGIN, LOGOUT, PASSWORD_LOGIN, SESSION_DELETION, SIGNS_OBJECT
+from rashomon.harness.yaml_document import to_list
 from rashomon.secrets.known import MIN_SECRET_LENGTH
 
 _MAX_LENGTH = 120
@@ -69,7 +70,7 @@ def mask_tokens(path: str, secrets: Container[str]) -> str:
 def _operations(request: LiteralRequest) -> Iterator[str]:
     """Yield the names of the GraphQL operations or JSON-RPC methods in a request."""
     document = parse_json(request.body.decode(errors="replace"))
-    for call in document if isinstance(document, list) else [document]:
+    for call in to_list(document):
         match call:
             case {"operationName": str(name)} | {"jsonrpc": _, "method": str(name)} if name:
                 yield name

@@ -15,7 +15,7 @@ from rashomon.harness.spec.run import (
     SystemSpec,
 )
 from rashomon.harness.systems.system import System
-from rashomon.harness.yaml_document import validation_error
+from rashomon.harness.yaml_document import to_list, validation_error
 
 _EXAMPLES = {
     "systems": "multi-paxos",
@@ -35,7 +35,7 @@ def parse_axis(value: Any, info: ValidationInfo) -> Any:
     if value is None or value == []:
         name = str(info.field_name)
         raise validation_error(f"no {name}: name at least one, for example `{name}: [{_EXAMPLES[name]}]`")
-    return value if isinstance(value, list) else [value]
+    return to_list(value)
 
 
 def parse_name_and_options(item: Any, kind: str) -> tuple[str, dict[str, Any]]:

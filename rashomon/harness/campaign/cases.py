@@ -64,7 +64,7 @@ from rashomon.harness.systems.by_name import with_consistency
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.yaml_document import KeyPath, validation_error
+from rashomon.harness.yaml_document import KeyPath, to_list, validation_error
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import SERVER, SPARE
@@ -75,7 +75,7 @@ MAX_CASES = 10_000
 def _parse_maintenance(value: Any) -> bool | list[str]:
     if isinstance(value, bool):
         return value
-    names = value if isinstance(value, list) else [value]
+    names = to_list(value)
     if not all(isinstance(name, str) for name in names):
         raise validation_error(
             "`maintenance` must be true, false or a list of names: define the tasks in the system description"

@@ -78,7 +78,7 @@ from rashomon.harness.spec.run import (
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external_loader import reject_ignored_keys
 from rashomon.harness.systems.http.document import DescriptionDocument
-from rashomon.harness.yaml_document import Document, DocumentError, KeyPath, explain, read_document
+from rashomon.harness.yaml_document import Document, DocumentError, KeyPath, explain, read_document, to_list
 from rashomon.node.registry import unknown_name
 from rashomon.secrets.set_up import STORED_SECRET, key_with_secret
 
@@ -135,7 +135,7 @@ class Overrides(BaseModel):
         if self.defaults is None or not systems:
             yield 0, entry
             return
-        for number, system in enumerate(systems if isinstance(systems, list) else [systems]):
+        for number, system in enumerate(to_list(systems)):
             name = next(iter(system), "") if isinstance(system, dict) else system
             unused = ("replicas", "faults") if entry.get("require") else ()
             defaults = {key: value for key, value in self.defaults(str(name)).items() if key not in unused}
@@ -228,7 +228,7 @@ def system_names(path: Path) -> list[str]:
     cases = data.get("cases")
     entries = [entry for entry in [data, *(cases if isinstance(cases, list) else ())] if isinstance(entry, dict)]
     named = [locate_systems(entry, path.parent).get("systems") for entry in entries]
-    items = [item for systems in named for item in (systems if isinstance(systems, list) else [systems])]
+    items = [item for systems in named for item in to_list(systems)]
     return [str(next(iter(item), "") if isinstance(item, dict) else item) for item in items]
 
 

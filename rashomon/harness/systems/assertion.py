@@ -11,7 +11,7 @@ from rashomon.faults.services import ServiceMap
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
-from rashomon.harness.yaml_document import validation_error
+from rashomon.harness.yaml_document import to_list, validation_error
 from rashomon.node.registry import unknown_name
 
 
@@ -28,7 +28,7 @@ class ServiceCommand(DescriptionPart):
     @field_validator("run", mode="before")
     @classmethod
     def _has_command(cls, run: Any) -> Any:
-        words = run if isinstance(run, list) else [run]
+        words = to_list(run)
         if not all(isinstance(word, str) for word in words):
             raise validation_error("`run` must be a script, or a list of words: put numbers and other values in quotes")
         if not "".join(words[:1]).strip():

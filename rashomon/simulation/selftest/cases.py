@@ -17,6 +17,7 @@ from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import builtin_faults
 from rashomon.harness.spec.run import ExploreSpec, NemesisSpec, RunSpec
+from rashomon.harness.yaml_document import to_list
 from rashomon.node.bugs import Bug, bugs_of
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.node.registry import UnknownName, unknown_name
@@ -96,7 +97,7 @@ def promised_keys(protocol: str) -> dict[str, Any]:
     for case in campaign["cases"]:
         systems = case.pop("systems")
         if case.get("expect") != "violation":
-            for system in systems if isinstance(systems, list) else [systems]:
+            for system in to_list(systems):
                 promised.setdefault(next(iter(system)) if isinstance(system, dict) else system, case)
     try:
         names = [vars(ancestor).get("name") for ancestor in getattr(PROTOCOLS[protocol], "__mro__", ())]

@@ -165,14 +165,12 @@ def has_guessed_program_changed(name: str, digest: str, here: Path, results: Pat
 
 def add_takeovers(finding: RealFinding, case: RunSpec) -> None:
     """Count the takeovers in the stored run of a finding, if the version that saved the finding did not count them."""
-    if finding.met and counts.TAKEOVERS in finding.met.by_name:
-        return
     with suppress(Exception):  # the files of a run may contain anything
         run = read_run_directory(Path(finding.folder))
         rows = GuaranteeEvidence(case, run.events, find_injections(run.events), False, run.statuses).counts.faults
         if known := [row.takeovers for row in rows if row.takeovers is not None and row.kind in own_kinds(finding)]:
             finding.met = finding.met or Counts()
-            finding.met.by_name[counts.TAKEOVERS] = max(known)
+            finding.met.by_name.setdefault(counts.TAKEOVERS, max(known))
 
 
 def add_missing_damage(state: SearchState) -> None:

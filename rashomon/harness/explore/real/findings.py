@@ -27,6 +27,7 @@ from rashomon.harness.explore.real.sightings import (
     rank_of,
 )
 from rashomon.harness.explore.real.state import RealFinding, SearchState, SuspectedStep, Version
+from rashomon.harness.explore.real.time_limit import is_repeat
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.counts import Counts
@@ -162,7 +163,7 @@ def _new_sighting(state: SearchState, trial: Trial, outcome: RunOutcome, damage:
         folder=outcome.folder,
         sentence=outcome.sentences.get(damage.finding, outcome.reason),
         operations=outcome.operations,
-        search_runs=0 if trial.examines_finding or trial.purpose == "regression" else 1,
+        search_runs=0 if is_repeat(trial) else 1,
         was_awaited=not outcome.was_interrupted,
     )
 

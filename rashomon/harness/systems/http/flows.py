@@ -14,13 +14,11 @@ from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.templates import select_or_none
 from rashomon.harness.systems.http.flow_verdicts import KnownFinding
 from rashomon.harness.systems.http.request import HttpRequest, ValueSource, check_saved_names
-from rashomon.harness.yaml_document import validation_error
+from rashomon.harness.yaml_document import to_list, validation_error
 from rashomon.node.registry import unknown_name
 
 _FinalValue = str | int | float | bool
-_FinalValues = Annotated[
-    list[_FinalValue], Field(min_length=1), BeforeValidator(lambda given: given if isinstance(given, list) else [given])
-]
+_FinalValues = Annotated[list[_FinalValue], Field(min_length=1), BeforeValidator(to_list)]
 
 
 class _Observer(BaseModel):

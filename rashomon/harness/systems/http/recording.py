@@ -9,24 +9,21 @@ from pydantic import BeforeValidator, Field, model_validator
 
 from rashomon.harness.systems.http.flows import FlowSettings
 from rashomon.harness.systems.http.request import FilePath
-
-
-def _as_list(given: Any) -> Any:
-    return given if isinstance(given, list) else [given]
+from rashomon.harness.yaml_document import to_list
 
 
 class RecordingSettings(FlowSettings):
     """HAR files whose requests are searched for races. A file name or a list of them is short for `files`."""
 
-    files: Annotated[list[FilePath], BeforeValidator(_as_list)] = Field(
+    files: Annotated[list[FilePath], BeforeValidator(to_list)] = Field(
         min_length=1, description="The HAR files. Their requests are merged by time."
     )
-    origins: Annotated[list[str], BeforeValidator(_as_list)] = Field(
+    origins: Annotated[list[str], BeforeValidator(to_list)] = Field(
         default=[],
         description="The origins in the files whose requests are replayed, such as `localhost:3001`. By default, each "
         "file has one: the origin that receives writes, preferably at the port that the Compose file publishes.",
     )
-    skip: Annotated[list[str], BeforeValidator(_as_list)] = Field(
+    skip: Annotated[list[str], BeforeValidator(to_list)] = Field(
         default=[],
         description="Requests that are replayed, but neither tested nor required to work, such as `POST /search`. "
         "`*` matches any text.",

@@ -13,7 +13,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.http_templates import UploadTemplate
 from rashomon.harness.systems.executables.templates import placeholders_in
-from rashomon.harness.yaml_document import validation_error
+from rashomon.harness.yaml_document import to_list, validation_error
 
 
 def _check_headers(headers: dict[str, str]) -> dict[str, str]:
@@ -94,7 +94,7 @@ class Upload(DescriptionPart):
         return {"field": field, "path": self.path, "content": self.content, "filename": filename, "type": media_type}
 
 
-_Uploads = Annotated[list[Upload], BeforeValidator(lambda given: given if isinstance(given, list) else [given])]
+_Uploads = Annotated[list[Upload], BeforeValidator(to_list)]
 
 
 def _check_request_line(request: str) -> str:
@@ -201,7 +201,7 @@ class HttpRequest(DescriptionPart):
                 "`files` are sent as a multipart form: remove `Content-Type`, or use `body_file`", "headers"
             )
         for name, field in (self.form or {}).items():
-            items = field if isinstance(field, list) else [field]
+            items = to_list(field)
             if not all(isinstance(item, str | int | float) for item in items):
                 raise validation_error(f"the field {name!r} must be text or a list: put it in quotes", "form", name)
         check_saved_names(self.save)
