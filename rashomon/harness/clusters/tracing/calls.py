@@ -14,13 +14,11 @@ from __future__ import annotations
 import codecs
 import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
-
-FORKS = frozenset({"clone", "clone3", "fork", "vfork"})
 
 _LINE = re.compile(rb"(\d+) +(?:<\.\.\. ([\w?]+) resumed>|([\w?]+)\(|[-+]{3} )")
 _RESULT = re.compile(rb'\) += (-?\d+|0x[\da-f]+|\?)(?:<[^>]*>(?:\(deleted\))?| [^">]*| <unavailable>)?$')
@@ -34,11 +32,11 @@ _DELETED = b" (deleted)"
 
 @dataclass(eq=False, slots=True)
 class LoggedCall:
-    """A system call. `result` is valid once it has ended."""
+    """A system call."""
 
     thread: int
     name: str
-    text: bytes
+    text: bytes = b""
     """The arguments, without the parentheses."""
     result: int = -1
     """The call's return value. It is negative unless the call is known to have succeeded."""
@@ -66,56 +64,34 @@ def parse_path(text: bytes) -> str:
     return os.fsdecode(_unescape(text) if b"\\" in text else text)
 
 
-def read_calls(trace: Path) -> Iterator[tuple[LoggedCall, bool]]:
-    """Yield `(call, False)` when a call begins and `(call, True)` when it ends.
+def read_calls(trace: Path) -> Iterator[LoggedCall]:
+    """Yield the calls with their results. Raises `ClusterError` if the trace is damaged.
 
-    A call that creates a thread or process already has its result (the child's ID) when its beginning is yielded,
-    because the child's first calls can precede the end of that call. Raises `ClusterError` if the trace is damaged.
+    The calls are in the order in which they began, because a child's first calls can precede the end of its creation.
     """
-    with trace.open("rb") as lines:
-        held_back: list[tuple[LoggedCall, bool]] = []
-        unfinished_forks = 0
-        for call, has_ended in _parse(lines):
-            if call.name in FORKS:
-                unfinished_forks += -1 if has_ended else 1
-            held_back.append((call, has_ended))
-            if not unfinished_forks:
-                yield from held_back
-                held_back.clear()
-
-
-def _parse(lines: Iterable[bytes]) -> Iterator[tuple[LoggedCall, bool]]:
+    begun: list[LoggedCall] = []
     unfinished: dict[int, LoggedCall] = {}
-    for line in lines:
-        if (head := _LINE.match(line)) is None:
-            if line.endswith(b"\n"):
-                raise ClusterError(
-                    "the output of strace is damaged, possibly because the disk is full: free some space"
-                )
-            continue  # the kill has cut off the last line
-        thread, resumed_name, name = int(head[1]), head[2], head[3]
-        if not (name or resumed_name):
-            continue
-        text = line[head.end() :].removesuffix(b"\n").removesuffix(_UNFINISHED)
-        call = unfinished.pop(thread, None)
-        if call is not None and (name or call.name != resumed_name.decode()):
-            yield call, True
-            call = None
-        if call is not None:
-            call.text += text
-            has_result = _take_result(call)
-        elif name or resumed_name.startswith(b"execve"):  # `execve` ends under the id of the process's main thread
-            call = LoggedCall(thread, (name or resumed_name).decode(), text)
-            has_result = _take_result(call)
-            yield call, False
-        else:
-            continue
-        if has_result:
-            yield call, True
-        else:
-            unfinished[thread] = call
-    for call in unfinished.values():
-        yield call, True
+    with trace.open("rb") as lines:
+        for line in lines:
+            if (head := _LINE.match(line)) is None:
+                if line.endswith(b"\n"):
+                    raise ClusterError(
+                        "the output of strace is damaged, possibly because the disk is full: free some space"
+                    )
+                continue  # the kill has cut off the last line
+            thread, resumed_name, name = int(head[1]), head[2], head[3]
+            if name:
+                unfinished[thread] = LoggedCall(thread, name.decode())
+                begun.append(unfinished[thread])
+            call = unfinished.get(thread)
+            if call and call.name.encode() in (name, resumed_name):
+                call.text += line[head.end() :].removesuffix(b"\n").removesuffix(_UNFINISHED)
+                if _take_result(call):
+                    del unfinished[thread]
+            if not unfinished:
+                yield from begun
+                begun.clear()
+    yield from begun
 
 
 def _take_result(call: LoggedCall) -> bool:

@@ -12,13 +12,14 @@ from functools import cache
 from itertools import count
 from pathlib import Path
 
-from rashomon.harness.clusters.tracing.calls import FORKS, LoggedCall, parse_path, path_of_descriptor, read_calls
+from rashomon.harness.clusters.tracing.calls import LoggedCall, parse_path, path_of_descriptor, read_calls
 from rashomon.harness.systems.death import last_line
 
+_FORKS = ("clone", "clone3", "fork", "vfork")
 _OPENS = ("open", "openat", "openat2")
 _INSPECTIONS = ("stat", "newfstatat", "statx")
 _CHANGES = ("creat", "truncate", "rename", "renameat", "renameat2", "unlink", "unlinkat")
-_TRACED = ",".join(f"?{name}" for name in (*sorted(FORKS), "chdir", "execve", *_OPENS, *_INSPECTIONS, *_CHANGES))
+_TRACED = ",".join(f"?{name}" for name in (*_FORKS, "chdir", "execve", *_OPENS, *_INSPECTIONS, *_CHANGES))
 _WRITE_FLAGS = {b"O_WRONLY", b"O_RDWR", b"O_CREAT", b"O_TRUNC"}
 _STRACE = ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-y", "-e", "signal=none", "-e", f"trace={_TRACED}"]
 """With `-D`, the command keeps its process ID and its parent, and strace stays outside the command's namespaces."""
@@ -75,11 +76,10 @@ class FileUseTracer:
 def _add_trace(trace: Path, used: UsedFiles) -> None:
     directory_by_thread: dict[int, str] = {}
     executions = 0
-    for call, has_ended in read_calls(trace):
+    for call in read_calls(trace):
         directory = directory_by_thread.get(call.thread, "/")
-        if call.name in FORKS:
+        if call.name in _FORKS:
             directory_by_thread.setdefault(call.result, directory)
-        if call.name in FORKS or not has_ended:
             continue
         if call.text.startswith(b"AT_FDCWD<"):
             directory_by_thread[call.thread] = path_of_descriptor(call.text)
