@@ -137,7 +137,7 @@ class BorrowedFiles:
                     self._borrow_file(path, replica, version, inode)
 
     def owner_of(self, path: str) -> tuple[str, str] | None:
-        """Return the replica to which a file of the step belongs, and its path there. The step may have linked or renamed it."""
+        """Return the replica to which a file of the step belongs, and its path there, even after a link or a rename."""
         with suppress(OSError):
             inode = Path(self._layer + path).lstat().st_ino
             for original, borrowed_inode in self.inode_by_path.items():
