@@ -356,6 +356,45 @@ def test_a_lost_transaction_may_not_read_a_value_from_nowhere():
     assert Checked(*appends([1, 4], []), wrong, workload="list-append").verdict == "violation"
 
 
+@pytest.mark.parametrize(
+    "parts",
+    [
+        pytest.param(
+            [write(2, 2, takes=0.3), operation(2.1, "cas", [1, 3], False), read(2.2, 1), final(2)], id="a refusal"
+        ),
+        pytest.param(
+            [
+                write(2, 2, takes=0.3),
+                operation(2.1, "cas", [2, 3], True, takes=0.3),
+                read(2.15, 3),
+                read(2.2, 2),
+                final(3),
+            ],
+            id="another read",
+        ),
+    ],
+)
+def test_a_read_is_accepted_as_stale_although_the_newer_write_is_not_acknowledged_yet(parts):
+    assert Checked(write(1, 1), *parts, accept=()).verdict == "violation"
+    assert Checked(write(1, 1), *parts, accept=[STALE]).verdict == "valid"
+
+
+@pytest.mark.parametrize(
+    "parts",
+    [
+        pytest.param([operation(2, "cas", [1, 3], False), read(2.1, 1), final(1)], id="a wrong refusal"),
+        pytest.param(
+            [write(2, 2, outcome="info"), operation(3, "cas", [1, 3], False), read(4, 1), final(1)], id="a late read"
+        ),
+        pytest.param(
+            [write(2, 2, outcome="info"), write(2.1, 3, outcome="info"), read(2.2, 2), final(1)], id="only seen"
+        ),
+    ],
+)
+def test_reads_that_may_be_stale_hide_no_other_violation(parts):
+    assert Checked(write(1, 1), *parts, accept=[STALE]).verdict == "violation"
+
+
 def test_a_stale_read_may_order_concurrent_writes_the_other_way():
     parts = [write(1, 1, takes=0.2), write(1.1, 2, takes=0.2), read(1.4, 1, on="n3"), read(1.5, 2), final(2)]
     assert Checked(*parts, accept=[STALE]).verdict == "valid"

@@ -11,6 +11,7 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from heapq import nlargest
 from operator import attrgetter
 from typing import Any
 
@@ -120,6 +121,34 @@ class StateCell:
             if earlier and (last := earlier.pop()).state == refusal.state and last.known < refusal.operation.began:
                 is_contested = any(other.known > last.began for other in earlier)
                 refusal.missed = [] if is_contested and not may_be_lost(last, refusal.operation) else [last]
+
+    def possibly_stale_reads(self, seconds: float) -> Iterator[CellSighting]:
+        """Yield the reads without a certain miss whose value another change can have replaced within the preceding time.
+
+        write 1   (write 2 begins)   cas 1 -> 3 is refused   read -> 1   (write 2 ends)      only the refusal has seen the 2
+        """
+        calls = [change.began for change in self.changes]
+        latest: list[list[CellChange]] = [[]]  # for each prefix of the changes, the two that were active last
+        for change in self.changes:
+            latest.append(nlargest(2, [*latest[-1], change], key=_last_activity))
+        for seen in self.observations:
+            read, source = seen.operation, seen.source
+            if source is None or seen.missed or read.f not in READS:
+                continue
+            if source.operation and source.operation.type != "ok" and source.known == end_of(read):
+                continue  # this read is the evidence that its change took effect
+            rivals = (
+                _last_activity(change) for change in latest[bisect_left(calls, read.began)] if change is not source
+            )
+            if any(position > source.began and read.call_ns - time_ns <= seconds * 1e9 for position, time_ns in rivals):
+                yield seen
+
+
+def _last_activity(change: CellChange) -> tuple[float, float]:
+    """Return the position and the time at which a change became known, or those of its call if it never did."""
+    if change.operation and change.known == math.inf:
+        return change.began, change.operation.call_ns
+    return change.known, change.known_ns
 
 
 def _lineage(change: CellChange, change_by_state: Mapping[Hashable, CellChange]) -> list[CellChange]:

@@ -91,6 +91,7 @@ class Revision:
         """For each read, what to put in the place of an element: nothing, or the element if it is missing."""
         self._unmatched: dict[CellSighting, list[CellChange]] = {}
         self._match()
+        self._drop_possibly_stale_reads()
 
     def _find_cells(self, operations: Sequence[HistoryOperation]) -> Iterator[StateCell]:
         operations_by_key: dict[str, list[HistoryOperation]] = defaultdict(list)
@@ -254,6 +255,14 @@ class Revision:
                 self._type_by_operation[operation] = "fail"
             elif seen not in self._unmatched and cell.is_element and operation.f in READS:
                 self._patch(cell, seen)
+
+    def _drop_possibly_stale_reads(self) -> None:
+        """Drop the reads that may be stale by an accepted time, because they could contradict a correct compare-and-set."""
+        seconds = max((entry.stale_seconds or 0 for entry in self._entries), default=0)
+        if seconds and self._promise.has_registers and self._promise.is_current:
+            for seen in (seen for cell in self._cells for seen in cell.possibly_stale_reads(seconds)):
+                if seen not in self._last_observations:
+                    self._type_by_operation[seen.operation] = "fail"
 
     def _patch(self, cell: StateCell, seen: CellSighting) -> None:
         self._patches[seen.operation][cell.key, canonical(cell.element)] = [] if seen.state else [cell.element]
