@@ -39,6 +39,8 @@ FINAL = "final?"
 """The field that is true in the invocation of a final read, as in Maelstrom's histories."""
 TXN = "txn"
 """Elle's function name for a transaction, and the default function in a history of transactions."""
+PROCESS_TYPES = (int, str)
+"""The types of a process. Evaluating `int | str` for each event would be slower."""
 
 
 class AnonymousProcess(str):
@@ -232,13 +234,15 @@ def pair_events(  # noqa: C901 (a hot loop, which avoids function calls for each
 
 def fills_in(f: object, invoked: Any, completed: Any) -> bool:
     """Return whether a completion's value replaces a null in its invocation: a write of null that completes with 5."""
-    if is_boolean_or_null(completed) or not isinstance(f, str) or f.lower() not in TAKES_VALUE:
-        return False
-    if f.lower() == "cas" and type(invoked) is type(completed) is list and len(invoked) == len(completed):
-        return invoked != completed and all(
-            old is None or old == new for old, new in zip(invoked, completed, strict=True)
-        )
-    return invoked is None
+    if invoked is None:
+        return isinstance(f, str) and f.lower() in TAKES_VALUE and not is_boolean_or_null(completed)
+    return (
+        invoked != completed
+        and type(invoked) is type(completed) is list
+        and str(f).lower() == "cas"
+        and len(invoked) == len(completed)
+        and all(old is None or old == new for old, new in zip(invoked, completed, strict=True))
+    )
 
 
 def with_unknown_outcome(operation: HistoryOperation) -> HistoryOperation:
@@ -309,7 +313,7 @@ def _event_name(event: Event, position: int) -> str:
 
 def _start_operation(event: Event, position: int, time: int) -> HistoryOperation:
     process, f = event.get("process"), event.get("f")
-    if not isinstance(process, int | str) or isinstance(process, bool):
+    if not isinstance(process, PROCESS_TYPES) or type(process) is bool:
         raise BadHistory(f"{_event_name(event, position)}: process {process!r} is neither a number nor a name")
     if not isinstance(f, str):
         raise BadHistory(f"{_event_name(event, position)}: the `f` field {f!r} is not the name of a function")

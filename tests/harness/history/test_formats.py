@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import random
-import re
 from io import StringIO
 from pathlib import Path
 from typing import Any
@@ -662,66 +661,60 @@ EDN_PARTS = [
     ":value [1", "[1] 2", "{} 2", "3 4", ":odd", ":process 0,", ":value \\a", ":value #tag 3", ":n ٣",
     ':value "open', '"a":b', ":value [1]2", ":a[3]", ":c #_ 1 2", "; no\n:d 1",
 ]  # fmt: skip
-
-
-def test_the_fast_path_for_flat_maps_agrees_with_the_general_parser(monkeypatch: Any) -> None:
-    def outcome(text: str) -> tuple[list[Any], str]:
-        found: list[Any] = []
-        try:
-            found.extend(edn.read_items(StringIO(text)))
-        except BadLine as problem:
-            return found, f"{problem.line}: {problem}"
-        return found, ""
-
-    short, never = edn._FLAT_MAP, re.compile(r"(?!)")
-    for seed in range(800):
-        chance = random.Random(seed)
-        maps = [
-            f"{chance.choice(['', '', '#op', '#a/b '])}{{{' '.join(chance.choices(EDN_PARTS, k=chance.randint(0, 4)))}}}"
-            for _ in range(chance.randint(1, 3))
-        ]
-        text = chance.choice(["{}", "[{}]", "({})\n", "[[{}]]", "#_ {}"]).replace("{}", chance.choice(" \n").join(maps))
-        monkeypatch.setattr(edn, "_FLAT_MAP", short)
-        quick = outcome(text)
-        monkeypatch.setattr(edn, "_FLAT_MAP", never)
-        assert quick == outcome(text), f"seed {seed}: {text}"
-
-
 PLAIN_EDN_WORDS = [
     ":a", ":b/c?", ":", "::a", ":nil", ":a:b", ":a#", "nil", "true", "0", "-12", "2.50", "1e400", '"x :y, [nil"', '""',
-    "[1 [:r nil]]", "#{2 1}", "{:a {1 2}}", "{}", "[ ]", "[,1,]",
+    "[1 [:r nil]]", "#{2 1}", "{:a {1 2}}", "{}", "[ ]", "[,1,]", "(1 -2 3.5)", "null", "NaN", "+1", "7N", '"a\\"b"', "#a 1",
 ]  # fmt: skip
 ODD_EDN_WORDS = [
-    "null", "NaN", "sale", "007", "+1", "7N", "-", "[", "]", "{", "}", "#", "#tag", "\n", "\r", "\0", '"', '"a\\"b"', ":a;b",
-    ":a(1)", "(1)", '"\t"', "[" * 7 + "]" * 7, "9" * 5000,
+    "007", "-0", "-", "1-2", "1.", "[", "]", "{", "}", "(1]", "#", "#tag", "[#tag]", "#_", "^", "\n", "\r", "\0", '"', ":a;b",
+    ":a(1)", '"\t"', '"\\ud83d\\ude00"', '\\"', '"} {:f "', '#{"}"}', "#{{}}", "#{1] [2}", "[" * 99 + "]" * 99, "9" * 5000,
+    "9" * 400 + ".0", *EDN_PARTS,
 ]  # fmt: skip
 
 
-def test_the_translation_of_edn_to_json_agrees_with_the_other_parsers(monkeypatch: Any) -> None:
-    def outcome(text: str) -> tuple[str, str]:
-        found: list[Any] = []
-        try:
-            found.extend(edn.read_items(StringIO(text)))
-            found.append(edn.loads(text.splitlines()[0].ljust(50)))
-        except BadLine as problem:
-            return repr(found), f"{problem.line}: {problem}"
-        return repr(found), ""
+def edn_outcome(text: str) -> tuple[str, str]:
+    """Return the values of a file and of its first line, and the error that ended the reading."""
+    found: list[Any] = []
+    try:
+        found.extend(edn.read_items(StringIO(text)))
+        found.append(edn.loads(text.splitlines()[0]))
+    except BadLine as problem:
+        return repr(found), f"{problem.line}: {problem}"
+    return repr(found), ""
 
-    translate, translated = edn._values_by_line, 0
-    for seed in range(600):
+
+@pytest.mark.slow
+def test_the_translation_of_edn_to_json_agrees_with_the_token_parser(monkeypatch: Any) -> None:
+    def reject(text: str) -> None:
+        raise ValueError
+
+    for seed in range(1500):
         chance = random.Random(seed)
         words = chance.choices(PLAIN_EDN_WORDS, k=12)
         if chance.random() < 0.6:
             words[chance.randrange(12)] = chance.choice(ODD_EDN_WORDS)
-        words = [word + chance.choice([" ", ", "] * 15 + [""]) for word in words]
-        lines = [f"{chance.choice(['', ' ', '#a.Op'])}{{{''.join(words[start : start + 4])}}}\n" for start in (0, 4, 8)]
-        text = chance.choice(["{}", "{}", "[{}]"]).replace("{}", "".join(lines))
-        translated += translate(text) is not None
-        monkeypatch.setattr(edn, "_values_by_line", translate)
-        quick = outcome(text)
-        monkeypatch.setattr(edn, "_values_by_line", lambda text: None)
-        assert quick == outcome(text), f"seed {seed}: {text}"
-    assert translated > 100
+        words = [word + chance.choice([" ", ", "] * 15 + ["", "\n"]) for word in words]
+        maps = [f"{chance.choice(['', ' ', '#a.Op'])}{{{''.join(words[start : start + 4])}}}" for start in (0, 4, 8)]
+        layout = chance.choice(["{}\n", "{}", "[{}]", "({})\n", "[[{}]]", "#_ {}"])
+        text = layout.replace("{}", chance.choice(["\n", "\n", "\r\n", " "]).join(maps))
+        quick = edn_outcome(text)
+        with monkeypatch.context() as patch:
+            patch.setattr(edn, "_parse_as_json", reject)
+            assert quick == edn_outcome(text), f"seed {seed}: {text}"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "#jepsen.history.Op{:index 0, :time 12, :type :invoke, :process 0, :f :cas, :value [7 [1 2]]}",
+        '{:process :nemesis :type :info :f :start :value [:isolated {"n1" #{"n3" "n2"}}]}',
+        '{:type :fail, :error (:timeout "no \\"leader\\" (yet); retry\\n" {:via [{:type java.io.IOException}]})}',
+        "{:type :ok,\n :f :read,\n :value {0 10, 1 -5},\n :latency 0.25}",
+    ],
+    ids=["record", "nemesis", "error", "several-lines"],
+)
+def test_usual_events_do_not_need_the_token_parser(text: str) -> None:
+    assert edn._parse_as_json(text) == edn.loads(f"; a comment\n{text}")
 
 
 def test_edn_with_two_values_is_not_read_as_a_single_value() -> None:

@@ -101,7 +101,7 @@ def test_both_readers_agree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
         found = read(path)
         fast[jsonl.read_operations(path, lambda count: None) is not None] += 1
         with monkeypatch.context() as patch:
-            patch.setattr(reader, "read_operations", lambda path, report: None)
+            patch.setattr(reader, "read_operations", lambda path, report, collector: None)
             assert read(path) == found, path.read_bytes().decode()
     assert min(fast.values()) > 0, fast
     print(fast)

@@ -7,8 +7,9 @@ EDN values become JSON values:
     set                           sorted array, so that equal sets are equal
     tagged value                  the value without its tag
 
-See https://github.com/edn-format/edn. There are three parsers, of which the fastest that applies is used: lines of
-plain values are translated to JSON in blocks, a flat map is split into words, and any other text is read token by token.
+See https://github.com/edn-format/edn. There are two parsers. `_Reader` reads any text token by token, and reports all
+errors. `_parse_as_json` is the fast path for one value. The events of a history differ mostly in their numbers and strings,
+which JSON writes in the same way, so it translates only the text between these literals, and caches the translations.
 """
 
 from __future__ import annotations
@@ -17,9 +18,12 @@ import json
 import math
 import re
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import lru_cache
 from io import StringIO
-from itertools import chain
 from typing import Any, TextIO
+
+import msgspec
 
 from rashomon.harness.history.formats.text import MAX_LINE_LENGTH, BadLine
 from rashomon.harness.history.values import MAX_DEPTH
@@ -37,29 +41,19 @@ _TOKEN = re.compile(
     )""",
     re.VERBOSE | re.DOTALL,
 )
-_FLAT = r"""(?: [^{}()"\\;\#^]++ | "[^"\\]*+" )"""
-_FLAT_TEXT = re.compile(f"{_FLAT}++", re.VERBOSE)
-"""Matches atoms, plain strings and vectors of these."""
-_FLAT_MAP = re.compile(
-    rf"""[\s,]* (?: \#[A-Za-z:][^\s,;"()\[\]{{}}]* )?
-    \{{ ( (?: {_FLAT} | (?: (?<=[\s,\[]) \# )? \{{ {_FLAT}*+ \}} )*+ ) \}}""",
+_LITERAL = re.compile(
+    r"""( [-"\#0-9]  # a pattern that starts with a character class is found faster
+      (?: (?<=") [^"\\\0-\x1f]*+ (?: \\["\\ntrbf] [^"\\\0-\x1f]*+ )* "
+        | (?<=[\s,{][-0-9]) [0-9.]{0,30}+ (?<=[0-9]) (?=[\s,\])}])
+        | (?<=[\[(][-0-9]) [-0-9 ]* (?<=[0-9]) (?=[\s,\])}])
+        | (?<=[\s,\[({]\#) \{ [^{}]*+ \}
+      ) )""",
     re.VERBOSE,
 )
-"""Matches a map that contains only flat text, and maps and sets of such text. Nearly every history event has this form."""
-_WORD = re.compile(r"""[^\s,\[\]{}"\#]+ | [\[\]}] | \#?\{ | "[^"]*" """, re.VERBOSE)
-_MAP_LINES = re.compile(r"(?:[^\n\\();^]*+\n){1,200}")
-"""Matches a block of lines that may be plain enough for `_values_by_line`."""
-_RECORD_TAG = re.compile(r"^ *#[A-Za-z][\w./-]*(?=\{)", re.MULTILINE)
-_KEYWORD_OR_STRING = re.compile(r"""[":]( (?<=")[^"\\\n]*+(?=") | (?<=:)[^\s,;"\\()\[\]{}]*+(?!") )"?""", re.VERBOSE)
-_NOT_BRACKETS = str.maketrans("{}", "[]", "\0 \t\r,#.-0123456789niltruefas")
-_JSON_REPLACEMENTS = (
-    ("nil", "null"),
-    ("{", '{"map":['),
-    ('#{"map"', '{"set"'),
-    ("}", "]}"),
-    ("[,", "["),
-    (",]", "]"),
-)
+"""Matches a string that is also JSON, a number, the integers with which a vector or list begins, or a set without maps."""
+_EVENT_END = re.compile(r"\}(?=,?\n ?[#{]|\n?\Z|[\s,]*+(?:#[\w.]++)?\{:(?:index|time|type|process|f|value) )")
+"""Matches a brace that probably ends an event. A wrong guess only costs time."""
+_JSON_BRACKETS = {"[": "[", "(": "[", "{": "{", "]": "]", ")": "]", "}": "}"}
 _BLANK = re.compile(r"(?:[\s,]|;[^\n]*(?:\n|\Z))*")
 _INTEGER = re.compile(r"[+-]?\d+N?")
 _FLOAT = re.compile(r"[+-]?\d+(?:\.\d*)?(?:[eE][+-]?\d+)?M?")
@@ -70,14 +64,12 @@ _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f"}
 _CLOSING_BRACKETS = {"[": "]", "(": ")", "{": "}", "#{": "}"}
 _OUTER = {"outer [": "[", "outer (": "("}
 """The stack markers for a bracket that encloses all events of a file. Its elements are yielded one at a time."""
-_CHUNK = 1 << 18
-_CACHE_SIZE = 10_000
+_CHUNK = 1 << 15
 _LONG = 1000
-"""The length, in characters, below which `loads` passes a number directly to `int`. Python rejects much longer integers."""
-_MAX_FLAT_DEPTH = 20
-_MAX_JSON_DEPTH = 6
-_MIN_JSON_LENGTH = 40
-"""Translating a shorter value takes longer than parsing it."""
+"""The length, in characters, of a number or of text between literals that is left to the token parser."""
+_MAX_JSON_DEPTH = 20
+_NOT_PLAIN = (ValueError, msgspec.DecodeError)
+_decode = msgspec.json.Decoder().decode
 
 _Frame = tuple[str, list[Any]]
 """A parser stack entry: an open bracket or a prefix (`tag`, `discard`) that awaits a value, and the values read so far."""
@@ -96,11 +88,9 @@ def loads(text: str) -> Any:
     """Parse a string that contains exactly one EDN value. Raises `BadLine` if it contains anything else."""
     if text.isdecimal() and len(text) < _LONG:
         return int(text)  # by far the most frequent value
-    if len(text) >= _MIN_JSON_LENGTH and (lines := _values_by_line(text)) and list(map(len, lines)) == [1]:
-        return lines[0][0]
-    values = _flat_values(text, _Atoms()) if _FLAT_TEXT.fullmatch(text) else None
-    if values is None:
-        values = [value for _, value in _Reader(StringIO(text), take_apart=False).items()]
+    with suppress(*_NOT_PLAIN):
+        return _parse_as_json(f" {text} ")  # a number is a literal only between delimiters
+    values = [value for _, value in _Reader(StringIO(text), take_apart=False).items()]
     if len(values) != 1:
         raise BadLine(1, f"{text[:60]!r} is not one EDN value")
     return values[0]
@@ -127,23 +117,15 @@ class _Reader:
         self._counted = 0
         """The position in `_text` up to which line breaks have been counted in `_line`."""
         self._tried_until = 0
-        """The end of the last block of lines that was not plain."""
+        """The end of the last text that the fast path could not parse."""
         self._at_end = False
         self._stack: list[_Frame] = []
-        self._atoms = _Atoms()
 
     def items(self) -> Iterator[tuple[int, Any]]:
         stack = self._stack
         while True:
-            if not stack or (len(stack) == 1 and stack[0][0] in _OUTER):
-                if self._at >= self._tried_until:
-                    yield from self._maps_of_plain_lines()
-                flat = _FLAT_MAP.match(self._text, self._at)
-                event = None if flat is None else self._flat_map(flat[1])
-                if flat is not None and event is not None:
-                    self._at = flat.end()
-                    yield self._current_line(), event
-                    continue
+            if self._at >= self._tried_until and (not stack or (len(stack) == 1 and stack[0][0] in _OUTER)):
+                yield from self._plain_events()
             match = self._next()
             if match is None:
                 break
@@ -168,25 +150,24 @@ class _Reader:
         if stack:
             raise self._error("the file ends in the middle of a value")
 
-    def _maps_of_plain_lines(self) -> Iterator[tuple[int, Any]]:
-        """Yield the maps of the next lines in blocks, until a block has to be parsed map by map."""
-        while block := _MAP_LINES.match(self._text, self._at):
-            values_by_line = _values_by_line(block[0])
-            if values_by_line is None or {*map(type, chain.from_iterable(values_by_line))} != {dict}:
-                self._tried_until = block.end()
+    def _plain_events(self) -> Iterator[tuple[int, Any]]:
+        """Yield the next events on the fast path, until one has to be parsed token by token."""
+        while True:
+            line = self._current_line()
+            for end in _EVENT_END.finditer(self._text, self._at):
+                self._tried_until = end.end()
+                text = self._text[self._at : self._tried_until]
+                try:
+                    event = _parse_as_json(text)
+                except _NOT_PLAIN:
+                    return
+                self._at = self._tried_until
+                line += text.count("\n")
+                yield line, event
+            if self._at_end or len(self._text) - self._at > 1:
+                self._tried_until = len(self._text)
                 return
-            for line, values in enumerate(values_by_line, self._current_line()):
-                for value in values:
-                    yield line, value
-            self._at = block.end()
-        self._tried_until = self._at + _LONG
-
-    def _flat_map(self, inside: str) -> dict[str, Any] | None:
-        """Parse the text between a map's braces on the fast path. Return None if the map must be parsed token by token."""
-        values = _flat_values(inside, self._atoms)
-        if values is None or len(values) % 2 or set(map(type, values[::2])) - {str}:
-            return None
-        return dict(zip(values[::2], values[1::2], strict=True))
+            self._read_chunk()
 
     def _open(self, bracket: str) -> None:
         if len(self._stack) >= MAX_DEPTH:
@@ -218,7 +199,7 @@ class _Reader:
             )
         line = self._current_line()
         # Read at least as much as is already buffered, so that a long string is not rescanned too often.
-        chunk = self._file.read(max(_CHUNK, len(self._text) - self._at))
+        chunk = self._file.read(max(_CHUNK, len(self._text) - self._at)) + self._file.readline(32 * _CHUNK)
         self._at_end = not chunk
         self._text = self._text[self._at :] + chunk
         self._at, self._counted, self._line = 0, 0, line
@@ -267,85 +248,68 @@ class _Reader:
 
     def _atom(self, text: str) -> Any:
         try:
-            return self._atoms[text]
+            return _parsed(text)
         except ValueError as error:  # it has thousands of digits
             raise self._error(f"the number {text[:20]}... is too long") from error
 
 
-class _Atoms(dict[str, Any]):
-    """A cache that maps the text of an atom or plain string to its value, and parses the text on first access."""
-
-    def __missing__(self, text: str) -> Any:
-        value = int(text) if text.isdecimal() else text[1:-1] if text[0] == '"' else _parsed(text)
-        if len(self) < _CACHE_SIZE:
-            self[text] = value
-        return value
-
-
-def _values_by_line(text: str) -> list[list[Any]] | None:
-    """Parse lines by translating them to JSON. Return None unless they have only the most common kinds of values."""
-    parts = _KEYWORD_OR_STRING.split(_RECORD_TAG.sub("", text) if "#" in text else text)
-    code = "\0".join(parts[::2])
-    brackets = code.translate(_NOT_BRACKETS)
-    for _ in range(_MAX_JSON_DEPTH):
-        brackets = brackets.replace("[]", "")
-    if brackets.strip("\n") or "null" in code:
-        return None
-    code = ",".join(code.replace(",", " ").replace("\n", "] [").split())
-    for old, new in _JSON_REPLACEMENTS:
-        code = code.replace(old, new)
-    try:
-        parts[::2] = code.split("\0")
-        values_by_line: list[list[Any]] = _decode("[[" + '"'.join(parts) + "]]")
-    except ValueError:
-        return None
-    return values_by_line
+def _parse_as_json(text: str) -> Any:
+    """Parse one value by translating it to JSON. Raises one of `_NOT_PLAIN` if the text is unusual or invalid."""
+    parts = _LITERAL.split(text)
+    brackets = separator = ""
+    for position in range(1, len(parts), 2):
+        parts[position - 1], brackets, separator = _translate(parts[position - 1], brackets, separator)
+        literal = parts[position]
+        if literal[0] == '"':
+            continue
+        if separator == ":":
+            parts[position] = f'"{int(literal)}"'
+        elif literal[0] == "#":
+            parts[position] = _translate_set(literal)
+        elif " " in literal:
+            parts[position] = literal.replace(" ", ",")
+    parts[-1] = _translate(parts[-1], brackets, separator, True)[0]
+    return _decode("".join(parts))
 
 
-def _map_or_set(wrapper: dict[str, list[Any]]) -> Any:
-    if "set" in wrapper:
-        return _collection("#{", wrapper["set"], "}")
-    return _collection("{", wrapper["map"], "}")
+@lru_cache(maxsize=10_000)
+def _translate(text: str, brackets: str, separator: str, is_last: bool = False) -> tuple[str, str, str]:
+    """Translate the text before a literal, or after the last one, to JSON.
 
-
-_decode = json.JSONDecoder(object_hook=_map_or_set, parse_float=lambda text: _parsed(text)).decode
-
-
-def _flat_values(text: str, atoms: _Atoms) -> list[Any] | None:
-    """Parse atoms, plain strings and collections of these. Return None if the text must be parsed token by token."""
-    if '"' in text or "{" in text:
-        words = _WORD.findall(text)
-    else:
-        words = text.replace("[", " [ ").replace("]", " ] ").replace(",", " ").split()
-    try:
-        has_brackets = "[" in text or "]" in text or "{" in text
-        return _nested_values(words, atoms) if has_brackets else list(map(atoms.__getitem__, words))
-    except ValueError:
-        return None
-
-
-def _nested_values(words: list[str], atoms: _Atoms) -> list[Any]:
-    """Parse a list of words that includes brackets. Raises `ValueError` if the brackets do not match."""
-    values: list[Any] = []
-    enclosing: list[_Frame] = []
-    """Each open bracket, and the values that precede it in the enclosing collection."""
-    for word in words:
-        if word.isdecimal():  # most list elements are numbers, and too many are distinct for the cache of atoms
-            values.append(int(word))
-        elif word in _CLOSING_BRACKETS:
-            enclosing.append((word, values))
-            values = []
-        elif word == "]" or word == "}":
-            if not 0 < len(enclosing) < _MAX_FLAT_DEPTH:
-                raise ValueError("it closes nothing, or is nested too deeply")
-            opening, outer_values = enclosing.pop()
-            outer_values.append(_collection(opening, values, word))
-            values = outer_values
+    `brackets` has the open brackets, and a `#` for a tag that awaits its value. `separator` is what JSON needs before the
+    next value. Both are returned as they are after the literal. Raises `ValueError`, but leaves most errors to the JSON parser.
+    """
+    if len(text) > _LONG or ";" in text or '"' in text:
+        raise ValueError("it is long, or has a comment or an unusual string")
+    translation, end = "", 0
+    text += "" if is_last else '""'  # stands for the literal
+    while match := _TOKEN.match(text, end):
+        kind, token, end = match.lastgroup, match[match.lastgroup or 0], match.end()
+        if kind == "close" and _CLOSING_BRACKETS.get(brackets[-1:]) == token:
+            translation += _JSON_BRACKETS[token]
+            brackets, separator = brackets[:-1], ","
+        elif kind == "tag" and not brackets.endswith("#"):
+            brackets += "#"
         else:
-            values.append(atoms[word])
-    if enclosing:
-        raise ValueError("it is never closed")
-    return values
+            translation += separator
+            brackets = brackets.removesuffix("#")
+            separator = ":" if brackets.endswith("{") and separator != ":" else ","
+            if kind == "atom":
+                value = _parsed(token)
+                translation += json.dumps(_name(value) if separator == ":" else value, ensure_ascii=False)
+            elif token in ("[", "(", "{") and len(brackets) < _MAX_JSON_DEPTH:
+                translation += _JSON_BRACKETS[token]
+                brackets, separator = brackets + token, ""
+            elif kind != "string":
+                raise ValueError("it is a rare or misplaced token, or is nested deeply")
+    if (is_last and brackets) or not _BLANK.fullmatch(text, end):
+        raise ValueError("it is not EDN")
+    return translation, brackets, separator
+
+
+@lru_cache(maxsize=32)
+def _translate_set(text: str) -> str:
+    return msgspec.json.encode(_collection("#{", _parse_as_json(f"[{text[2:-1]}]"), "}")).decode()
 
 
 def _collection(opening: str, values: list[Any], closing: str) -> Any:
@@ -357,11 +321,11 @@ def _collection(opening: str, values: list[Any], closing: str) -> Any:
     if opening == "{":
         if len(values) % 2:
             raise ValueError("the last key of a map has no value")
-        keys = values[::2]
-        return dict(zip(keys if {*map(type, keys)} == {str} else map(_name, keys), values[1::2], strict=True))
+        return dict(zip(map(_name, values[::2]), values[1::2], strict=True))
     return values
 
 
+@lru_cache(maxsize=10_000)
 def _parsed(text: str) -> Any:
     if text[0] == ":":
         return text[1:]

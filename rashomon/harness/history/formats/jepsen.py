@@ -36,6 +36,7 @@ from rashomon.harness.history.formats.text import BadLine, numbered_lines, open_
 from rashomon.harness.history.functions import TAKES_ELEMENT
 from rashomon.harness.history.operations import (
     FINAL,
+    PROCESS_TYPES,
     TRANSACTION,
     HistoryOperation,
     PairedOperations,
@@ -134,32 +135,32 @@ class ResultTracker:
         """Update and return the event. A completion gets its invocation's `value`, and a `result` if the operation has
         one.
         """
-        process, kind, has_value = event["process"], event["type"], "value" in event
-        event.setdefault("value", None)
-        if not isinstance(process, int | str) or not isinstance(event["f"], str):
+        process, kind, f, has_value = event["process"], event["type"], event["f"], "value" in event
+        value: Any = event.setdefault("value", None)
+        if not isinstance(process, PROCESS_TYPES) or not isinstance(f, str):
             return event  # `pair_events` will reject this event with a proper message
         if kind == "invoke":
-            self._pending_values[process] = event["value"]
+            self._pending_values[process] = value
             return event
-        value, event["value"] = event["value"], self._pending_values.pop(process, event["value"])
-        if kind == "ok" and fills_in(event["f"], event["value"], value):
-            event["value"] = value
+        argument = event["value"] = self._pending_values.pop(process, value)
+        if kind == "ok" and fills_in(f, argument, value):
+            argument = event["value"] = value
         if "result" in event:
             event["type"] = "ok"
         elif kind == "ok":
-            if event["f"] == "cas":
+            if f == "cas":
                 event["result"] = True
-            elif event["f"] == "echo" and _is_echo_response(value) and canonical(value) != canonical(event["value"]):
+            elif f == "echo" and _is_echo_response(value) and canonical(value) != canonical(argument):
                 event["result"] = value.get("echo")
             elif has_value and (
-                event["f"] in RETURNING
-                or (event["f"] == TRANSACTION and is_transaction(value))
-                or canonical(value) != canonical(event["value"])
+                f in RETURNING
+                or (f == TRANSACTION and is_transaction(value))
+                or canonical(value) != canonical(argument)
             ):
                 event["result"] = value
-        elif event.pop("refused", False) and canonical(value) == canonical(event["value"]):
+        elif event.pop("refused", False) and canonical(value) == canonical(argument):
             event["type"], event["result"] = "ok", False
-        elif kind == "fail" and event["f"] in TAKES_ELEMENT and type(value) is str:  # as in `:value :exhausted`
+        elif kind == "fail" and f in TAKES_ELEMENT and type(value) is str:  # as in `:value :exhausted`
             event.setdefault("error", value)
         return event
 
@@ -171,16 +172,18 @@ def _is_echo_response(value: Any) -> bool:
 
 def read_edn(path: Path) -> Iterator[tuple[int, Event]]:
     """Yield the line number and event for each entry of a file of Jepsen operation maps or log lines."""
-    return _with_results(_with_logged_polls(raw_events(path), path), keyed=False)
+    events, log = raw_events(path), path.with_name("history.txt")
+    if path.name == "history.edn" and log.is_file():
+        events = _with_logged_polls(events, log)
+    return _with_results(events, keyed=False)
 
 
-def _with_logged_polls(events: Iterator[tuple[int, Event]], path: Path) -> Iterator[tuple[int, Event]]:
+def _with_logged_polls(events: Iterator[tuple[int, Event]], log: Path) -> Iterator[tuple[int, Event]]:
     """Take the responses to polls that `history.edn` lacks from the same events in the `history.txt` next to it.
 
     Maelstrom's `history.edn` has no responses for the final polls, and only `history.edn` marks these polls as final.
     """
-    log = path.with_name("history.txt")
-    logged = enumerate(log_events(log) if path.name == "history.edn" and log.is_file() else ())
+    logged = enumerate(log_events(log))
     for position, (line, event) in enumerate(events):
         if event["f"] == "poll" and event["type"] == "ok" and event.get("value") == [["poll"]]:
             with suppress(BadLine, OSError):
@@ -229,7 +232,7 @@ def _with_results(events: Iterator[tuple[int, Event]], keyed: bool) -> Iterator[
             keyed = event.pop(KEYED, keyed)  # the file's own declaration overrides the format that the user named
             if keyed:
                 take_key(line, event)
-            event = results.add_result(event)
+            results.add_result(event)
         yield line, event
 
 
@@ -308,9 +311,29 @@ def map_events(path: Path, required: Sequence[str] = _REQUIRED) -> Iterator[tupl
     """Yield the operation maps of an EDN file as unconverted events, in which a completion's `value` is its result."""
     with open_text(path) as file:
         for line, item in edn.read_items(file):
-            event = _from_map(line, item, required)
-            if event.get("time") == _NO_TIME:
-                del event["time"]
+            if type(item) is not dict:
+                raise BadLine(
+                    line, f"{show(item)} is not an operation map such as {{:process 0, :type :invoke, :f :read}}"
+                )
+            for name in required:
+                if name not in item:
+                    raise BadLine(line, f"the operation {show(item)} has no :{name}")
+            event: Event = {"process": item.get("process"), "type": item.get("type"), "f": item.get("f")}
+            if "value" in item or event["type"] != "ok":
+                event["value"] = item.get("value")
+            if "node" in item and type(item["node"]) in (str, int):
+                event["replica"] = str(item["node"])
+            if (time := item.get("time")) is not None and time != _NO_TIME:
+                event["time"] = time
+            for name in ("key", "error", "replica", FINAL):
+                if name in item and item[name] is not None:
+                    event[name] = item[name]
+            if item.get(_SEEK_TO_BEGINNING) is True:
+                event[FINAL] = True
+            if RESULT_ENTRY in item:
+                event["result"] = item[RESULT_ENTRY]
+            if KEYED in item:
+                event[KEYED] = item[KEYED]
             yield line, event
 
 
@@ -320,29 +343,6 @@ def is_results_file(path: Path) -> bool:
         _, first = next(edn.read_items(file), (0, None))
         return isinstance(first, dict) and "valid?" in first and "process" not in first
     return False
-
-
-def _from_map(line: int, item: Any, required: Sequence[str]) -> Event:
-    if not isinstance(item, dict):
-        raise BadLine(line, f"{show(item)} is not an operation map such as {{:process 0, :type :invoke, :f :read}}")
-    for name in required:
-        if name not in item:
-            raise BadLine(line, f"the operation {show(item)} has no :{name}")
-    event: Event = {"process": item.get("process"), "type": item.get("type"), "f": item.get("f")}
-    if "value" in item or event["type"] != "ok":
-        event["value"] = item.get("value")
-    if type(item.get("node")) in (str, int):
-        event["replica"] = str(item["node"])
-    for name in ("time", "key", "error", "replica", FINAL):
-        if item.get(name) is not None:
-            event[name] = item[name]
-    if item.get(_SEEK_TO_BEGINNING) is True:
-        event[FINAL] = True
-    if RESULT_ENTRY in item:
-        event["result"] = item[RESULT_ENTRY]
-    if KEYED in item:
-        event[KEYED] = item[KEYED]
-    return event
 
 
 def log_events(path: Path) -> Iterator[tuple[int, Event]]:

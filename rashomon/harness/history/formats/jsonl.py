@@ -4,7 +4,7 @@ Each JSON object is either an event or a whole operation. The objects can be on 
 Jepsen's convention, in which a completion's `value` is its result, is detected and converted.
 
 `read_jsonl` handles every variant and reports errors. `read_operations` is a fast path for ordinary histories, which
-builds the operations in one loop and takes a third of the time.
+builds the operations in one loop and takes a third of the time. `pair_ordinary_events` offers that loop to the other formats.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ import json
 import re
 from array import array
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from itertools import chain
+from itertools import chain, islice
 from pathlib import Path
 from sys import intern
 from typing import Any, Literal
 
-from msgspec import UNSET, MsgspecError, Struct, UnsetType, field
+from msgspec import UNSET, MsgspecError, Struct, UnsetType, convert, field
 from msgspec.json import Decoder
 
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, Event
@@ -36,12 +36,14 @@ from rashomon.harness.history.formats.text import (
     numbered_lines,
     open_text,
 )
+from rashomon.harness.history.formats.timestamps import MAX_SWAP_NS
 from rashomon.harness.history.formats.transactions import StepCollector
 from rashomon.harness.history.message_counts import MESSAGES
 from rashomon.harness.history.operations import (
     FINAL,
     TRANSACTION,
     TXN,
+    AnonymousProcess,
     HistoryOperation,
     PairedOperations,
     complete,
@@ -51,6 +53,7 @@ from rashomon.harness.history.values import MAX_DEPTH, canonical, parse_json, sh
 
 _BLOCK_BYTES = 1 << 16
 _LINES_TO_SAMPLE = 100
+_BATCH_SIZE = 200
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 _FUNCTIONS_OF_RUNS = (TRANSACTION, "note", "inject", "heal")
 """The functions that can appear in the first event when Rashomon itself recorded a history of transactions."""
@@ -203,10 +206,8 @@ class _EventLine(Struct, gc=False):
     final: Any = field(default=None, name=FINAL)
 
 
-def read_operations(  # noqa: C901 (a hot loop, which avoids function calls for each line)
-    path: Path,
-    report: Callable[[int], None],
-    collector: StepCollector | None = None,
+def read_operations(
+    path: Path, report: Callable[[int], None], collector: StepCollector | None = None
 ) -> PairedOperations | None:
     """Read an ordinary JSON history on the fast path. Return None if anything is unusual, so that `read_jsonl` must be
     used.
@@ -218,7 +219,46 @@ def read_operations(  # noqa: C901 (a hot loop, which avoids function calls for 
     transactions, and their steps are passed to it.
     """
     line_numbers = array("q")
-    lines = _lines(path, report, line_numbers, limits_depth=collector is None)
+    record = _pair(_lines(path, report, line_numbers, limits_depth=collector is None), collector)
+    if record is not None:
+        record.lines = line_numbers
+    return record
+
+
+def pair_ordinary_events(
+    events: Iterator[Event], collector: StepCollector | None, allows_swaps: bool
+) -> PairedOperations | None:
+    """Pair the events from another format's parser on the fast path. Return None if anything is unusual or invalid.
+
+    The result is the same as that of `Timestamps` and `pair_events`. `allows_swaps` stands for the time order `jepsen`.
+    """
+    record = _pair(_batches(events), collector, may_have_keys=False, max_swap_ns=MAX_SWAP_NS if allows_swaps else 0)
+    return record if record and record.operations else None
+
+
+def _batches(events: Iterator[Event]) -> Iterator[list[_EventLine]]:
+    """Yield the events in batches. Raises `ValueError` or `MsgspecError` if an event is unusual."""
+    while batch := list(islice(events, _BATCH_SIZE)):
+        for event in batch:
+            if "key" in event and type(event["key"]) is int:
+                event["key"] = str(event["key"])
+            may_lack_response = event["type"] != "invoke" and is_never(event.get("time"))
+            if may_lack_response or event["f"] is None or type(event["process"]) is AnonymousProcess:
+                raise ValueError("the event lacks a response, a function or a process")
+        yield convert(batch, list[_EventLine])
+
+
+def _pair(  # noqa: C901 (a hot loop, which avoids function calls for each line)
+    batches: Iterable[list[_EventLine]],
+    collector: StepCollector | None,
+    may_have_keys: bool = True,
+    max_swap_ns: int = 0,
+) -> PairedOperations | None:
+    """Pair events into operations, or return None if anything is unusual.
+
+    `may_have_keys` says that values may still be `[key value]` pairs. An event may be up to `max_swap_ns` earlier
+    than the events before it.
+    """
     default_f = None if collector is None else TXN
     operations: list[HistoryOperation] = []
     pending_operations: dict[int | str, HistoryOperation] = {}
@@ -226,7 +266,7 @@ def read_operations(  # noqa: C901 (a hot loop, which avoids function calls for 
     has_times = are_final = counts_messages = has_results = lacks_results = False
     latest = 0
     try:
-        for position, event in enumerate(chain.from_iterable(lines)):
+        for position, event in enumerate(chain.from_iterable(batches)):
             time = event.time
             if not position:
                 has_times = time is not UNSET
@@ -247,7 +287,10 @@ def read_operations(  # noqa: C901 (a hot loop, which avoids function calls for 
                     counts_messages = counts_messages or (process == HARNESS and event.f == MESSAGES)
                     continue
             if time < latest:
-                return None
+                call_ns = pending_operations[process].call_ns if process in pending_operations else 0
+                if time < max(call_ns, latest - max_swap_ns):
+                    return None
+                time = latest
             latest = time
             kind = event.type
             if kind == "invoke":
@@ -255,7 +298,7 @@ def read_operations(  # noqa: C901 (a hot loop, which avoids function calls for 
                 if process in pending_operations or f is None:
                     return None
                 value = event.value
-                if type(value) is list and not operations and not event.key and collector is None:
+                if type(value) is list and not operations and not event.key and collector is None and may_have_keys:
                     return None  # it may be a key and a value, as in Jepsen's histories
                 replica = event.replica
                 # Interning saves memory, since there are few distinct functions, keys and replicas.
@@ -293,7 +336,7 @@ def read_operations(  # noqa: C901 (a hot loop, which avoids function calls for 
     except (ValueError, KeyError, TypeError, AttributeError, MsgspecError, RecursionError):
         return None
     record = without_failed(operations)
-    record.has_times, record.lines = has_times or not operations, line_numbers
+    record.has_times = has_times or not operations
     record.is_from_run, record.is_from_programs = are_final, counts_messages
     # If no event has a result, the values of the completions may be the results.
     return None if latest > MAX_TIME_NS or is_never(latest) or (lacks_results and not has_results) else record

@@ -39,7 +39,12 @@ from rashomon.harness.history.formats.jepsen import (
     read_keyed_edn,
     read_log,
 )
-from rashomon.harness.history.formats.jsonl import has_incomplete_last_line, read_jsonl, read_operations
+from rashomon.harness.history.formats.jsonl import (
+    has_incomplete_last_line,
+    pair_ordinary_events,
+    read_jsonl,
+    read_operations,
+)
 from rashomon.harness.history.formats.porcupine import is_porcupine_log, read_porcupine
 from rashomon.harness.history.formats.recognize import JEPSEN_MAGIC, recognize
 from rashomon.harness.history.formats.results import interpret_results
@@ -198,37 +203,37 @@ class HistoryReader:
         """
         self._report = report
         with self._errors_with_location(), garbage_collection_paused():
-            record = self._read_ordinary_jsonl(collector) or self._read_any(whole, collector)
-        self._lines = record.lines
+            record = self._read_ordinary(whole, collector) or self._read_any(whole, collector)
+            if self.format in JEPSEN_FORMATS:
+                drop_early_results(record)
         record.lines = self.lines
         return record
 
-    def _read_ordinary_jsonl(self, collector: StepCollector | None) -> PairedOperations | None:
-        if self.format != "jsonl":
+    def _read_ordinary(self, whole: bool, collector: StepCollector | None) -> PairedOperations | None:
+        """Read a history of events on the fast path. Return None if anything is unusual or invalid."""
+        if self.format == "jsonl":
+            record = read_operations(self._file, self._report, collector)
+            self._lines = record.lines if record else ()
+            return record
+        items = self._start_reading(whole, collector is not None)
+        if self.has_intervals:
             return None
-        if collector is None:
-            return read_operations(self._file, self._report)
-        record = read_operations(self._file, self._report, collector)
-        if record is None:
-            collector.clear()
-        return record
+        events = items if collector is None else with_results(with_defaults(items))
+        return pair_ordinary_events(events, collector, self.format in JEPSEN_FORMATS)
 
     def _read_any(self, whole: bool, collector: StepCollector | None) -> PairedOperations:
-        self._rows = Rows(are_transactions=collector is not None)
-        items = self._peek(self._items_to_read(whole))
+        if collector is not None:
+            collector.clear()
+        items = self._start_reading(whole, collector is not None)
         if self.has_intervals:
             rows = items if collector is None else collect_rows(items, partial(self._collect, collector))
-            record = self._read_rows(rows, whole)
+            return self._read_rows(rows, whole)
+        if collector is None:
+            record = pair_events(self._with_times(items))
         else:
-            if collector is None:
-                record = pair_events(self._with_times(items))
-            else:
-                events = with_results(self._with_times(with_defaults(items)))
-                record = pair_events(events, finished=partial(self._collect, collector), needs_invocations=False)
-            if self.format in JEPSEN_FORMATS:
-                drop_early_results(record)
-            record.has_times = self._timestamps.has_times
-        record.lines = self._lines
+            events = with_results(self._with_times(with_defaults(items)))
+            record = pair_events(events, finished=partial(self._collect, collector), needs_invocations=False)
+        record.has_times = self._timestamps.has_times
         return record
 
     def _collect(self, collector: StepCollector, operation: HistoryOperation, number: int) -> None:
@@ -237,8 +242,10 @@ class HistoryReader:
         except BadHistory as error:
             raise BadLine(self._lines[number], str(error)) from error
 
-    def _peek(self, items: Iterator[Any]) -> Iterator[Any]:
-        """Set `has_intervals` from the type of the first item, and return an iterator over all items."""
+    def _start_reading(self, whole: bool, are_transactions: bool = False) -> Iterator[Any]:
+        """Return an iterator over the file's events or operations, and set `has_intervals` from the type of the first."""
+        self._rows = Rows(are_transactions)
+        items = self._items() if whole else self._items_before_truncation()
         first = list(islice(items, 1))
         self.has_intervals = any(isinstance(item, HistoryOperation) for item in first)
         return chain(first, items)
@@ -259,8 +266,7 @@ class HistoryReader:
         `read`.
         """
         with self._errors_with_location():
-            self._rows = Rows()
-            items = self._peek(self._items_to_read(whole))
+            items = self._start_reading(whole)
             if self.has_intervals:
                 record = self._read_rows(items, whole)
                 interpret_results(record)
@@ -294,8 +300,7 @@ class HistoryReader:
 
     def _transaction_events(self, whole: bool = True) -> Iterator[Event]:
         with self._errors_with_location():
-            self._rows = Rows(are_transactions=True)
-            items = self._peek(self._items_to_read(whole))
+            items = self._start_reading(whole, are_transactions=True)
             if self.has_intervals:
                 record = self._read_rows(map(with_unknown_outcome_if_error, items), whole)
                 yield from as_elle_events(events_of(record), record.has_invocations)
@@ -313,7 +318,7 @@ class HistoryReader:
             if event.get("f") == "read" and event.get("value") is not None and self.format in JEPSEN_FORMATS:
                 if drops is None:
                     again = HistoryReader(self.path, self.format, self._copy)
-                    drops = drop_early_results(pair_events(again._with_times(again._items_to_read(whole))))
+                    drops = drop_early_results(pair_events(again._with_times(again._start_reading(whole))))
                 event["value"] = None if drops else event["value"]
             yield event
 
@@ -333,9 +338,6 @@ class HistoryReader:
         """Return the location, as `file:line`, of an operation that `read` returned."""
         numbers = (number for number, candidate in enumerate(self._operations) if candidate is operation)
         return f"{self.path}:{self._lines[next(numbers, operation.index)]}"
-
-    def _items_to_read(self, whole: bool) -> Iterator[Any]:
-        return self._items() if whole else self._items_before_truncation()
 
     def _items(self) -> Iterator[Any]:
         """Yield the file's events or operations, while recording their line numbers and reporting progress."""

@@ -85,7 +85,7 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
     """Yield each event or operation of a CSV history, paired with its line number."""
     above, delimiter, has_blanks = _find_header(path)
     table = csv.reader(
-        (line for _, line in islice(numbered_lines(path), above, None)),
+        map(itemgetter(1), islice(numbered_lines(path), above, None)),
         delimiter=delimiter,
         skipinitialspace=has_blanks,
         strict=True,
@@ -232,10 +232,11 @@ class _Cells:
         if self._nameless:
             self._reject_unnamed_cells(row, line)
         process, f = whole_number(parse_cell(process)), f.strip()
-        if process != NEMESIS and kind != "invoke":
+        if process != NEMESIS and kind != "invoke" and (kind != "ok" or error):
             is_invocation = kind.strip().lstrip(":").casefold() == "invoke"
             kind = "invoke" if is_invocation else self._rows.outcome(kind, True, not is_no_error(error), line)
-        event: Event = {"process": process, "type": kind, "f": f, "value": self._value(f, value, line)}
+        value = self._value(f, value, line) if value else None
+        event: Event = {"process": process, "type": kind, "f": f, "value": value}
         if time.strip():
             self._first_time = self._first_time or time
             never_returned = kind != "invoke" and self._is_never(time, self._first_time)
@@ -345,7 +346,7 @@ def parse_cell(text: str) -> Any:
     """Parse a cell as JSON. Return None if it is empty or a word such as `nil`, and the text itself if it is no value."""
     if not text:
         return None
-    if text.isdecimal() and text.isascii() and text[0] != "0" and len(text) < 20:
+    if text.isdecimal() and text.isascii() and (text[0] != "0" or text == "0") and len(text) < 20:
         return int(text)  # by far the most frequent value
     try:
         return parse_json(text)

@@ -28,7 +28,7 @@ jepsen    Jepsen reads the clock before it records an event, so events of differ
 any       The order of the events is known to be right, as in a run. Times are only displayed.
 """
 
-_MAX_SWAP_NS = SECOND
+MAX_SWAP_NS = SECOND
 _NO_TIME = object()
 _SAMPLE_SIZE = 100
 """The number of client events that are sampled to determine the format and unit of a history's times."""
@@ -86,7 +86,7 @@ class Timestamps:
             self._choose_scale(times, may_be_negative=are_transactions)
         self._latest = self._origin
         self._latest_as_written: Any = 0
-        self._latest_finished_call = self._origin - _MAX_SWAP_NS
+        self._latest_finished_call = self._origin - MAX_SWAP_NS
         """The latest time of an invocation whose operation has completed."""
         self._pending_by_process: dict[int | str, tuple[int, int]] = {}
         """For each process, the time of its pending invocation, and the value of `_latest_finished_call` at that point."""
@@ -186,7 +186,7 @@ class Timestamps:
         An event may be logged at most one second late. In addition, if the invocation of operation B was logged after
         the completion of operation A, then B cannot have completed before A was invoked.
         """
-        earliest = self._latest - _MAX_SWAP_NS
+        earliest = self._latest - MAX_SWAP_NS
         if is_invocation:
             self._pending_by_process[process] = time, self._latest_finished_call
             if self._must_be_sorted and self._latest_completion:

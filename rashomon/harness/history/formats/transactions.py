@@ -128,7 +128,7 @@ def with_results(events: Iterable[Event]) -> Iterator[Event]:
             if kind == "ok":
                 steps = event["result"] = steps if event.get("result") is None else event["result"]
             if not isinstance(steps, list | tuple):
-                raise BadHistory(f"event {event['index']}: {describe_missing_steps(steps)}")
+                raise BadHistory(f"event {event.get('index')}: {describe_missing_steps(steps)}")
         yield event
 
 
