@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 from collections import Counter
 
@@ -18,6 +19,7 @@ class OutcomeCounts:
         self._counts: Counter[str] = Counter()
         self.first_ok_at: int | None = None
         self.last_ok_at = 0
+        self.fastest_ok_seconds = math.inf
         self.slowest_ok_seconds = 0.0
         self.last_return_at: int | None = None
         self.recovered_at: int | None = None
@@ -39,7 +41,9 @@ class OutcomeCounts:
             if outcome.type == "ok":
                 self.first_ok_at = returned if self.first_ok_at is None else self.first_ok_at
                 self.last_ok_at = returned
-                self.slowest_ok_seconds = max(self.slowest_ok_seconds, (returned - called) / 1e9)
+                seconds = (returned - called) / 1e9
+                self.fastest_ok_seconds = min(self.fastest_ok_seconds, seconds)
+                self.slowest_ok_seconds = max(self.slowest_ok_seconds, seconds)
             if self._healed_at is not None and called > self._healed_at:
                 if outcome.type != "ok":
                     self.last_failure_at = returned

@@ -6,9 +6,12 @@ from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.monitor import Leaders
 from rashomon.harness.history.operation_errors import ENDED, OperationError
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 
-_BACKLOG_SECONDS = 15.0
-"""An overloaded system gets at least this long to work off the requests that its clients have given up."""
+_MIN_BACKLOG_SECONDS = 15.0
+_MAX_BACKLOG_SECONDS = 180.0
+_BACKLOG_MARGIN = 4
+"""While a system works off its backlog, the probe and the requests for its role keep adding to it."""
 
 
 def doubt_about_clients(
@@ -35,7 +38,14 @@ def doubt_about_clients(
         return "no operation had ever succeeded, so check the description in a run with `faults: none`"
     was_slow = error.is_timeout and outcomes.slowest_ok_seconds > spec.clients.timeout_seconds / 2
     may_be_overloaded = was_slow and spec.requests_may_be_wrong and not spec.cluster_kind.has_virtual_time
-    if may_be_overloaded and not clients.probe(max(spec.recovery_seconds, _BACKLOG_SECONDS)):
+    if may_be_overloaded and not clients.probe(max(spec.recovery_seconds, _backlog_seconds(outcomes))):
         advice = "lower `clients.concurrency`, or raise `clients.timeout_seconds`"
         return f"it was slow before, and serves a single client again, so the clients overloaded it: {advice}"
     return None
+
+
+def _backlog_seconds(outcomes: OutcomeCounts) -> float:
+    """Return how long an overloaded system gets to work off the requests that its clients have given up."""
+    counts = outcomes.counts()
+    seconds = _BACKLOG_MARGIN * (counts["fail"] + counts["info"]) * outcomes.fastest_ok_seconds
+    return min(max(seconds, _MIN_BACKLOG_SECONDS), _MAX_BACKLOG_SECONDS)

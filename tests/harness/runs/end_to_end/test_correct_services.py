@@ -54,11 +54,12 @@ def test_a_page_that_fills_during_the_final_lists_is_not_a_loss(tmp_path):
 
 
 @pytest.mark.long
-def test_an_overloaded_service_has_not_stalled(tmp_path):
+@pytest.mark.parametrize("seconds", [pytest.param(5, id="short backlog"), pytest.param(25, id="full backlog")])
+def test_an_overloaded_service_has_not_stalled(tmp_path, seconds):
     require_networks()
     kill = {"kill": {"at_seconds": [0], "for_seconds": 0.1}}
     service = Service({"slow": 0.3}, is_described_well=True, faults=kill, concurrency=10)
-    result = run_service(service, tmp_path, duration_seconds=5, minimum_operations=1)
+    result = run_service(service, tmp_path, duration_seconds=seconds, minimum_operations=1)
     assert result.verdict == "unknown"
     assert any("the clients overloaded it" in check.sentence for check in result.checks)
 
