@@ -864,3 +864,11 @@ def test_results_that_came_later_make_a_finding_smaller() -> None:
     history += [at(call, "pop", None, value, call, end) for call, end, value in pops]
     finding = finding_of(Stack(), *history)
     assert len(finding.operations) == 6, finding.sentence
+
+
+def test_overlapping_acquires_with_reversed_tokens_are_not_two_holders() -> None:
+    history = [at(0, "acquire", "a", 99, 0, 3), at(1, "acquire", "b", 2, 1, 9), at(0, "release", "a", True, 4, 6)]
+    set_positions_by_time(history)
+    (finding,) = Linearizable().check_record(PairedOperations(history), Lock(), Limits()).findings
+    assert finding.anomaly == "fencing token went back"
+    assert "The acquire with token 2 was the later one" in finding.sentence

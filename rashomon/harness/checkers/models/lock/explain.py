@@ -144,7 +144,7 @@ def _wrong_token(violation: Violation) -> Explanation | None:
         operation for operation in known.values() if operation.f == "acquire" and is_number(operation.result)
     ]
     explanations = (
-        _compare_tokens(early, late, released.get(early))
+        _compare_tokens(violation, early, late, released.get(early))
         for late, early in permutations(reversed(with_tokens), 2)
         if early.result >= late.result
     )
@@ -163,20 +163,37 @@ def _wrong_token(violation: Violation) -> Explanation | None:
 
 
 def _compare_tokens(
-    early: HistoryOperation, late: HistoryOperation, release: HistoryOperation | None
+    violation: Violation, early: HistoryOperation, late: HistoryOperation, release: HistoryOperation | None
 ) -> Explanation | None:
     if early.result == late.result:
         sentence = format_finding("The same fencing token was issued twice.", *timeline([early, late], _did))
         return Explanation("fencing token given twice", sentence, (early, late))
     proof: tuple[HistoryOperation, ...]
+    reason = []
     if precedes(early, late):
         proof = (early, late)
     elif release is not None and precedes(release, late):
         proof = (early, release, late)
+    elif set(violation.core) == {early, late} and _may_be_released_between(violation, early, late):
+        proof = (early, late)
+        reason = [
+            f"The acquire with token {show(late.result)} was the later one, because its lock cannot have been released "
+            "before the other acquire returned.",
+            _assumption(violation),
+        ]
     else:
         return None
-    sentence = format_finding("A later acquire received a smaller fencing token.", *timeline(proof, _did))
+    sentence = format_finding("A later acquire received a smaller fencing token.", *timeline(proof, _did), *reason)
     return Explanation("fencing token went back", sentence, proof)
+
+
+def _may_be_released_between(violation: Violation, early: HistoryOperation, late: HistoryOperation) -> bool:
+    return not precedes(late, early) and any(
+        not precedes(release, early) and not precedes(late, release)
+        for release in unrejected(violation.history, "release")
+        if holder_of(release) == holder_of(early)
+        or (None in (release.value, early.value) and not violation.assumes_owners)
+    )
 
 
 def _releases(violation: Violation) -> list[HistoryOperation]:
