@@ -193,16 +193,17 @@ class CausalGraph:
     def sort(self, budget: Budget, earlier: _WriteOrder | None = None) -> None:
         """Sort the nodes topologically, and otherwise by their calls. `earlier` has additional predecessors of nodes.
 
+        Reads come as early as possible, so that a lagging reader does not keep the masks of all writes in memory.
         Raises `graphlib.CycleError` if the graph has a cycle.
         """
         sorter: TopologicalSorter[CausalOperation] = TopologicalSorter()
         for node in budget.checking(self.nodes):
             sorter.add(node, *node.causes, *((earlier or {}).get(node, ())))
         sorter.prepare()
-        ready: list[tuple[int, int, CausalOperation]] = []
+        ready: list[tuple[bool, int, int, CausalOperation]] = []
         for rank in budget.checking(range(len(self.nodes))):
             for node in sorter.get_ready():
-                heappush(ready, (node.operation.began, node.operation.index, node))
+                heappush(ready, (node.written is not NO_VALUE, node.operation.began, node.operation.index, node))
             node = self.nodes[rank] = heappop(ready)[-1]
             node.rank = rank
             sorter.done(node)
@@ -248,6 +249,7 @@ class CausalGraph:
         initial = sum(mask_by_key.values())
         masks_by_node: dict[CausalOperation, tuple[int, int]] = {}
         visited_effects: Counter[CausalOperation] = Counter()
+        last_by_key = {node.key: node for node in self.nodes}
         for node in self.nodes:
             budget.check()
             past = initial
@@ -269,6 +271,8 @@ class CausalGraph:
                 mask = 1 << bit_by_write[node]
                 past |= mask
                 mask_by_key[node.key] = mask_by_key.get(node.key, 0) | mask
+            if node is last_by_key[node.key]:
+                mask_by_key.pop(node.key, None)
             if node.effects:
                 masks_by_node[node] = past, replaced
 

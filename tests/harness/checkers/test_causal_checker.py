@@ -11,9 +11,12 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.causal import CausalGraph
+from rashomon.harness.checkers.checker import CheckOptions, Limits
+from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
+from rashomon.harness.history.operations import pair_events
 
 
 class Op(NamedTuple):
@@ -331,3 +334,10 @@ def test_a_disagreement_is_proved_without_the_writes_that_were_read_in_between()
     reads = [Op(0, "r", "x", write.value) for write in (*writes, writes[0])]
     (finding,) = check("convergent", events_of([*writes, *reads])).findings
     assert finding.anomaly == "replicas disagree" and len(finding.operations) == 5
+
+
+def test_a_lagging_reader_is_checked_right_after_each_write() -> None:
+    """Otherwise the masks of all writes would be in memory at once."""
+    graph = CausalGraph(pair_events(events_of(parse("1wx1 1wx2 1wx3 2rx1 2rx2 2rx3"))))
+    graph.sort(Budget(Limits()))
+    assert [node.operation.f for node in graph.nodes] == ["write", "read"] * 3
