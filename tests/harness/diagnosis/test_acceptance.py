@@ -389,6 +389,24 @@ def test_a_read_is_accepted_as_stale_although_the_newer_write_is_not_acknowledge
         pytest.param(
             [write(2, 2, outcome="info"), write(2.1, 3, outcome="info"), read(2.2, 2), final(1)], id="only seen"
         ),
+        pytest.param(
+            [write(2, 2, takes=0.4), write(2.1, 3, outcome="info"), read(2.2, 2), write(2.3, 4), final(2)],
+            id="a lost write that only a read orders",
+        ),
+        pytest.param(
+            [write(2, 2, takes=3), write(2.1, 3, outcome="info"), read(2.2, 2), read(4, 1), final(2)],
+            id="a late read during a slow write",
+        ),
+        pytest.param(
+            [
+                write(2, 2, takes=3),
+                write(2.1, 3, takes=3),
+                read(2.2, 2),
+                operation(2.3, "cas", [2, 4], False),
+                final(2),
+            ],
+            id="a wrong refusal during a slow write",
+        ),
     ],
 )
 def test_reads_that_may_be_stale_hide_no_other_violation(parts):

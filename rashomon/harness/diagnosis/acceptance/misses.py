@@ -135,8 +135,10 @@ class StateCell:
             read, source = seen.operation, seen.source
             if source is None or seen.missed or read.f not in READS:
                 continue
-            if source.operation and source.operation.type != "ok" and source.known == end_of(read):
-                continue  # this read is the evidence that its change took effect
+            write = source.operation
+            is_overdue = write and (write.type != "ok" or (write.return_ns or 0) - source.known_ns > seconds * 1e9)
+            if is_overdue and source.known == end_of(read):
+                continue  # this read is the evidence that its change took effect, or did so long before it returned
             rivals = (
                 _last_activity(change) for change in latest[bisect_left(calls, read.began)] if change is not source
             )

@@ -91,7 +91,6 @@ class Revision:
         """For each read, what to put in the place of an element: nothing, or the element if it is missing."""
         self._unmatched: dict[CellSighting, list[CellChange]] = {}
         self._match()
-        self._drop_possibly_stale_reads()
 
     def _find_cells(self, operations: Sequence[HistoryOperation]) -> Iterator[StateCell]:
         operations_by_key: dict[str, list[HistoryOperation]] = defaultdict(list)
@@ -191,6 +190,7 @@ class Revision:
         forgotten = lost - needed
         for cell in self._cells:
             self._forget(cell, forgotten)
+        self._drop_possibly_stale_reads(needed)
         self._excuse([*late, *(item for item in missing if not lost.isdisjoint(needed.intersection(item[1].missed)))])
 
     def _wrong_results(self, event_by_lost: Mapping[Any, Disruption]) -> set[HistoryOperation]:
@@ -256,12 +256,15 @@ class Revision:
             elif seen not in self._unmatched and cell.is_element and operation.f in READS:
                 self._patch(cell, seen)
 
-    def _drop_possibly_stale_reads(self) -> None:
-        """Drop the reads that may be stale by an accepted time, because they could contradict a correct compare-and-set."""
+    def _drop_possibly_stale_reads(self, needed: set[CellChange | None]) -> None:
+        """Drop the reads that may be stale by an accepted time, because they could contradict a correct compare-and-set.
+
+        The reads of a `needed` change remain, because they can be the only evidence of when that change took effect.
+        """
         seconds = max((entry.stale_seconds or 0 for entry in self._entries), default=0)
         if seconds and self._promise.has_registers and self._promise.is_current:
             for seen in (seen for cell in self._cells for seen in cell.possibly_stale_reads(seconds)):
-                if seen not in self._last_observations:
+                if seen not in self._last_observations and seen.source not in needed:
                     self._type_by_operation[seen.operation] = "fail"
 
     def _patch(self, cell: StateCell, seen: CellSighting) -> None:
