@@ -79,8 +79,8 @@ class Budget:
         self._next_report = now + SECONDS_PER_REPORT
         self._deadline = min(now + limits.time_seconds, limits.deadline)
         self._current_deadline = self._deadline
-        self.cpu_deadline = math.inf
-        """The `time.thread_time` at which optional work stops. Unlike the time limit, it does not depend on the load."""
+        self.checks_left = math.inf
+        """The number of calls of `check` after which optional work stops. Unlike a time, it is the same on every machine."""
 
     @property
     def seconds_left(self) -> float:
@@ -99,14 +99,13 @@ class Budget:
         if self.limits.cancelled():
             raise Stopped("cancelled", "the check was canceled", "check the saved history again")
         now = time.monotonic()
-        if now > self._current_deadline:
+        self.checks_left -= 1
+        if now > self._current_deadline or self.checks_left < 0:
             raise out_of_time(self.limits)
         if now > self._next_measurement:
             self._next_measurement = now + _SECONDS_PER_MEASUREMENT
             if self.grown_mb() > self.limits.memory_mb:
                 raise out_of_memory(self.limits)
-            if time.thread_time() > self.cpu_deadline:
-                raise out_of_time(self.limits)
         if self._report is not None and now > self._next_report:
             self._next_report = now + SECONDS_PER_REPORT
             self._report()

@@ -47,7 +47,7 @@ _FEW_OPERATIONS = 10
 _FIRST_WIDTH = 4
 _MAX_STARTS = 2000
 """Limits where a test for a core can start: at the first event, or within this many events of the end of the history."""
-_STEPS_PER_BUDGET_CHECK = 256
+_STEPS_PER_BUDGET_CHECK = 128
 
 _Configuration = tuple[State, int]
 """A model state, and a bit mask of the pending operations that have taken effect."""
@@ -395,13 +395,14 @@ class _Sweep:
     def _close(self, waiting: list[_Configuration]) -> None:
         """Add every configuration that pending operations can reach from the configurations in `waiting`."""
         while waiting:
-            self._steps += 1
-            if self._steps % _STEPS_PER_BUDGET_CHECK == 0:
-                self.timeline.budget.check()
             waiting += [new for new in self._after(*waiting.pop(), self.writers) if self._add(*new)]
 
-    def _after(self, state: State, mask: int, writers: Iterable[_TimelineEntry]) -> Iterator[_Configuration]:
+    def _after(self, state: State, mask: int, writers: Sequence[_TimelineEntry]) -> Iterator[_Configuration]:
         """Yield the configurations that result when one of the pending `writers` takes effect."""
+        self._steps += len(writers)
+        if self._steps >= _STEPS_PER_BUDGET_CHECK:
+            self._steps = 0
+            self.timeline.budget.check()
         for entry in writers:
             bit = entry.bit
             if mask & bit or mask & entry.must_follow != entry.must_follow:

@@ -32,8 +32,8 @@ _CHECKER = "linearizable"
 _MAX_FINDINGS = 20
 """The maximum number of findings for a history. Every non-linearizable key still gets one finding, even beyond this limit."""
 _MAX_FINDINGS_PER_KEY = 5
-_CPU_SECONDS_FOR_FURTHER_FINDINGS = 0.6
-"""Once the explanations have taken this much CPU time, each key gets only its first finding."""
+_CHECKS_FOR_FURTHER_FINDINGS = 2000
+"""The work that all keys together may spend after their first findings, counted in calls of `Budget.check`."""
 _MAX_UNPROVED_OPERATIONS = 12
 """The maximum number of operations shown in a finding whose proof could not be minimized."""
 _MIN_ISOLATED_SECONDS = 6.0
@@ -122,7 +122,7 @@ def _explain_here(
     final_reads: int | None = None,
 ) -> list[Finding]:
     deadline = time.monotonic() + with_extra_time(seconds_left, limits)
-    cpu_deadline = time.thread_time() + _CPU_SECONDS_FOR_FURTHER_FINDINGS
+    checks_left: float = _CHECKS_FOR_FURTHER_FINDINGS
     first_findings: list[Finding] = []
     further_findings: list[Finding] = []
     for index, partition in enumerate(partitions):
@@ -131,7 +131,8 @@ def _explain_here(
         budget = Budget(Limits(share, limits.memory_mb, limits.cancelled))
         with garbage_collection_paused() if partition.result.algorithm == "near-linear" else nullcontext():
             limited = limit_guarded_model(model, budget)
-            findings = _findings_of_partition(partition, limited, budget, final_reads, cpu_deadline)
+            findings = _findings_of_partition(partition, limited, budget, final_reads, checks_left)
+        checks_left = min(checks_left, budget.checks_left)
         findings.sort(key=lambda finding: not is_lasting_damage(finding))
         first_findings += findings[:1]
         further_findings += findings[1:]
@@ -139,7 +140,7 @@ def _explain_here(
 
 
 def _findings_of_partition(
-    partition: KeyPartition, model: Model, budget: Budget, final_reads: int | None, cpu_deadline: float
+    partition: KeyPartition, model: Model, budget: Budget, final_reads: int | None, checks_left: float
 ) -> list[Finding]:
     """Return the findings for one partition. Findings with the same proof, or about the same writes and values, are merged."""
     view = _view(partition, model, budget)
@@ -153,10 +154,10 @@ def _findings_of_partition(
         if damage is not None and _is_same_read(counterexample.failing_operation, damage.also_named[-1]):
             continue
         finding = _finding(view, counterexample, budget)
-        if time.thread_time() < budget.cpu_deadline:  # otherwise the proof was cut short
+        if budget.checks_left >= 0:  # otherwise the proof was cut short
             by_subject.setdefault(_subject(counterexample), finding)
-        budget.cpu_deadline = cpu_deadline
-        if time.thread_time() > cpu_deadline:
+        budget.checks_left = min(budget.checks_left, checks_left)
+        if budget.checks_left <= 0:
             break
     return list({identity_of(finding): finding for finding in by_subject.values()}.values())
 
