@@ -261,12 +261,11 @@ class _HistoryCheck:
         if _is_builtin(self.model):
             _lowercase_function_names(record)
         record = other_readings.with_meanings(record, self.meanings)
-        if _is_builtin(self.model):
-            if record.is_from_rows:
-                name_of_model = self.model if isinstance(self.model, str) else getattr(self.model, "name", "")
-                interpret_results(record, self.initial, traits_by_name(name_of_model).write_may_be_rejected)
-            elif not is_run:
-                interpret_empty_queues(record)
+        if _is_builtin(self.model) and record.is_from_rows:
+            name_of_model = self.model if isinstance(self.model, str) else getattr(self.model, "name", "")
+            interpret_results(record, self.initial, traits_by_name(name_of_model).write_may_be_rejected)
+        elif _is_builtin(self.model) and not is_run:
+            interpret_empty_queues(record)
         is_from_jepsen = reader is not None and reader.format in JEPSEN_FORMATS
         is_from_maelstrom = record.is_from_programs or (reader is not None and _is_from_maelstrom(reader, record))
         chosen = self._choose_model(record, locate, reader, is_from_maelstrom)
@@ -283,28 +282,36 @@ class _HistoryCheck:
         traits = traits_of(chosen)
         if traits.remark is not None and (remark := load_part(traits.remark)(record)):
             result = replace(result, sentence=f"{result.sentence}; {remark}")
-        if self.model == AUTO and result.verdict == "violation" and traits.doubt_guess is not None:
-            doubt: str | None = load_part(traits.doubt_guess)(record, self.limits)
-            if doubt is not None:
+        now = time.monotonic()
+        limits = replace(self.limits, deadline=now + with_extra_time(self.limits.deadline - now, self.limits))
+        if self.model == AUTO and result.verdict == "violation":
+            if traits.doubt_guess is not None and (doubt := load_part(traits.doubt_guess)(record, limits)):
                 return replace(result, verdict="unknown", sentence=doubt, findings=[])
-        if self.model == AUTO and result.verdict == "violation" and not self.wants_order:
-            result = suggest_eventual_model(result, record, chosen, self.limits, is_from_jepsen)
+            if not self.wants_order:
+                result = suggest_eventual_model(result, record, chosen, limits, is_from_jepsen)
+            if time.monotonic() > limits.deadline:
+                sentence = f"{out_of_time(limits).sentence} while models other than {chosen.name} were tried"
+                return undecided(result, f"{sentence}: raise the time limit, or choose the model with --model")
         if not is_run and not is_from_maelstrom:
             _suggest_redelivery(result)
             if not self.is_literal:
                 try:
-                    result = self._under_other_readings(result, record, locate, chosen, is_from_jepsen)
+                    result = self._under_other_readings(result, record, locate, chosen, is_from_jepsen, limits)
                 except Stopped as stopped:
                     sentence = f"{stopped.sentence} while a second reading of the history was checked"
                     result = undecided(result, f"{sentence}: {stopped.hint}, or add --literal")
         return add_maelstrom_remarks(result) if is_from_maelstrom else result
 
     def _under_other_readings(
-        self, result: Result, record: PairedOperations, locate: Locate, model: Model, is_from_jepsen: bool
+        self,
+        result: Result,
+        record: PairedOperations,
+        locate: Locate,
+        model: Model,
+        is_from_jepsen: bool,
+        limits: Limits,
     ) -> Result:
         """Raises `Stopped` if the time limit leaves a reading undecided."""
-        now = time.monotonic()
-        limits = replace(self.limits, deadline=now + with_extra_time(self.limits.deadline - now, self.limits))
 
         def run_checker(reading: PairedOperations, model: Model = model, verdict_only: bool = False) -> Result:
             checker = (

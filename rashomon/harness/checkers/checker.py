@@ -97,7 +97,7 @@ class Limits:
     """
 
     time_seconds: float = 60.0
-    """The time limit of the check, in seconds. Keys that are not decided within this time get the verdict `unknown`."""
+    """The seconds for the whole check, including reading a file. Keys that remain undecided get the verdict `unknown`."""
     memory_mb: int = 1024
     """The memory limit in MB. It applies to the total growth in memory use of all processes of the check.
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
 import time
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import pytest
@@ -12,6 +14,7 @@ from rashomon import check
 from rashomon.harness.checkers import other_readings
 from rashomon.harness.checkers.checker import CheckProgress, Limits
 from rashomon.harness.checkers.linearizable.explain import findings
+from rashomon.harness.checkers.models.lock import explain as lock_explain
 
 
 class Clock:
@@ -59,6 +62,43 @@ def test_a_second_reading_that_runs_out_of_time_decides_nothing(clock: Clock, mo
 def test_only_further_findings_are_dropped_when_proofs_are_slow(monkeypatch: pytest.MonkeyPatch) -> None:
     history = one_by_one(("write", 1), ("write", 2), ("read", 1), ("write", 3), ("write", 4), ("read", 3))
     assert len(check(history).findings) == 2
-    monkeypatch.setattr(findings, "_CPU_SECONDS_FOR_FURTHER_FINDINGS", -1)
+    monkeypatch.setattr(findings, "_CHECKS_FOR_FURTHER_FINDINGS", 0)
     (finding,) = check(history).findings
     assert finding.minimal
+
+
+def test_a_slow_machine_gets_the_same_findings(monkeypatch: pytest.MonkeyPatch) -> None:
+    history = one_by_one(("write", 1), ("write", 2), ("read", 1), ("write", 3), ("write", 4), ("read", 3))
+    expected = check(history).findings
+    seconds = itertools.count()
+    for name in ("monotonic", "thread_time", "process_time"):
+        monkeypatch.setattr(time, name, lambda: next(seconds))
+    assert check(history, limits=Limits(time_seconds=1e6)).findings == expected
+
+
+def test_limits_can_be_used_again(clock: Clock) -> None:
+    limits = Limits()
+    for _ in range(2):
+        assert check(one_by_one(("write", 1), ("read", 1)), limits=limits).verdict == "valid"
+        clock.let_an_hour_pass()
+
+
+@pytest.mark.parametrize(
+    ("module", "slow_function", "reason"),
+    [
+        pytest.param(findings, "explain_violations", "only for a reentrant lock", id="a slow proof"),
+        pytest.param(lock_explain, "ReentrantLock", "while models other than lock were tried", id="a slow model"),
+    ],
+)
+def test_the_time_limit_does_not_turn_a_reentrant_lock_into_a_violation(
+    module: ModuleType, slow_function: str, reason: str, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    function = getattr(module, slow_function)
+
+    def slow(*arguments: Any) -> Any:
+        clock.let_an_hour_pass()
+        return function(*arguments)
+
+    monkeypatch.setattr(module, slow_function, slow)
+    result = check(one_by_one(("acquire", 1), ("acquire", 1), ("release", 1), ("release", 1)))
+    assert result.verdict == "unknown" and reason in result.sentence
