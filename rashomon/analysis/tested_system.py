@@ -55,7 +55,9 @@ class TestedSystem:
 
     @property
     def withheld_files(self) -> list[str]:
-        return [file.name for file in self.files if not file.text]
+        """The files that the page does not show. A hidden directory, such as `.venv/`, stands for all its files."""
+        names = (re.sub(r"^(\.\w[^/]*/).*", r"\1", file.name) for file in self.files if not file.text)
+        return list(dict.fromkeys(names))
 
 
 def describe_systems(search: Search) -> tuple[list[TestedSystem], Secrets]:

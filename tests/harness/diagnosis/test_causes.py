@@ -189,7 +189,7 @@ def read_with_timeout(run, at, result, key="k0.0"):
 
 @pytest.mark.parametrize(
     ("key", "result", "cause"),
-    [("k0.0", OLD, ""), ("k1.0", None, "n3 answered from its own copy without waiting for a response")],
+    [("k0.0", OLD, ""), ("k1.0", None, "n3 answered from its own copy without hearing from another replica")],
 )
 @pytest.mark.parametrize("restarts", [True, False])
 def test_a_replica_that_responded_only_to_other_requests_is_not_blamed(run, key, result, cause, restarts):

@@ -505,7 +505,7 @@ ONLY_N2 = "n3 answered after hearing only from n2, which the write had not reach
         ({"n1": None, "n2": 200}, ONLY_N2),
         ({"n1": 503, "n2": 200}, f"{ONLY_N2}, apart from an error from n1"),
         ({"n1": 503, "n2": None}, f"{OWN_COPY} after an error from n1"),
-        ({"n1": None, "n2": None}, f"{OWN_COPY} without waiting for a response"),
+        ({"n1": None, "n2": None}, f"{OWN_COPY} without hearing from another replica"),
     ],
 )
 def test_a_quorum_read_that_heard_from_no_replica_with_the_write(status_by_node, phrase):

@@ -186,7 +186,10 @@ def test_a_kind_is_accepted_if_any_replica_returns_it_unchanged():
         (
             "read",
             "UnusableResponse (mistake in the description): no JSON",
-            snapshot("the responses did not fit the description; the history of that run has them"),
+            snapshot(
+                "the responses did not fit the description: see the history in the search's directory `values`. "
+                "If they are plain text, add `result_text: '{value}'` to `read`"
+            ),
         ),
         ("write", "TypeError (mistake in db.py:9): no int", snapshot("the client raised TypeError in db.py:9")),
         ("read", "RuntimeError: status 500: oops", snapshot("reading them ended with status 500")),

@@ -312,6 +312,8 @@ class Revision:
     def _best_explanation(self, seen: CellSighting, change: CellChange, is_gone: bool) -> Behavior | None:
         operation = seen.operation
         lateness = None if is_gone else next(self._lateness(seen, change), None)
+        if lateness and not self._last_reads:  # an interrupted run cannot show that the change is gone
+            return lateness
         for behavior, event in self._losses(change):
             is_likely = not lateness or operation.replica in event.keepers or behavior.seconds <= self._horizon
             if is_likely and event.may_precede(operation):

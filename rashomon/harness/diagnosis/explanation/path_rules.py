@@ -290,9 +290,7 @@ def _outdated_quorum(path: WritePath) -> FoundCause | None:
     elif failed:
         phrase = f"{path.reader} answered from its own copy after an error from {failed}"
     else:
-        phrase = (
-            f"{path.reader} answered from its own copy {_describe_outage(path) or 'without waiting for a response'}"
-        )
+        phrase = f"{path.reader} answered from its own copy {_describe_outage(path) or 'without hearing from another replica'}"
     return FoundCause(phrase, kind=NOT_RECEIVED)
 
 

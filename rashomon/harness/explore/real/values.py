@@ -97,7 +97,10 @@ def _usual_error(operations: Sequence[HistoryOperation]) -> OperationError | Non
 
 def _blame_client(error: OperationError) -> Unusable:
     if error.name == "UnusableResponse":
-        return Unusable("the responses did not fit the description; the history of that run has them")
+        return Unusable(
+            "the responses did not fit the description: see the history in the search's directory `values`. "
+            "If they are plain text, add `result_text: '{value}'` to `read`"
+        )
     return Unusable(f"the client raised {_name(error)}")
 
 
