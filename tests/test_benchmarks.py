@@ -1,0 +1,19 @@
+"""The scripts in `bench/` keep up with the code that they measure."""
+
+from __future__ import annotations
+
+import ast
+from pathlib import Path
+
+import pytest
+
+from tests.support import ROOT
+
+pytestmark = pytest.mark.lint
+
+
+@pytest.mark.parametrize("script", sorted(ROOT.glob("bench/*.py")), ids=lambda script: script.name)
+def test_the_names_that_a_benchmark_imports_exist(script: Path) -> None:
+    for node in ast.walk(ast.parse(script.read_text("utf-8"))):
+        if isinstance(node, ast.ImportFrom) and (node.module or "").partition(".")[0] in ("rashomon", "tests"):
+            exec(ast.unparse(node), {})  # raises `ImportError`
