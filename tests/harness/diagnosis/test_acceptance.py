@@ -144,6 +144,11 @@ def test_a_run_without_final_reads_prints_no_entry_for_a_loss():
     assert checked.entries == "accept: [{stale_seconds: 1.5, reason: known bug}]"
 
 
+def test_a_stale_read_on_a_backup_prints_no_entry_for_a_loss():
+    checked = Checked(write(1, 1), write(9.5, 2), read(11, 1, on="n3"), write(12, 3), final(3), accept=())
+    assert checked.entries == "accept: [{stale_seconds: 1.5, reason: known bug}]"
+
+
 def test_one_older_write_among_a_hundred_is_the_finding():
     recent = [write(9 + number / 200, number) for number in range(100, 200)]
     checked = Checked(write(1, 1), write(8, 2), *recent, final(1))

@@ -302,20 +302,23 @@ class Revision:
         }
         for seen, missed in self._unmatched.items():
             extremes = {missed[0], missed[-1]}
-            needs[seen.operation.index] += (self._best_explanation(seen, change, change in gone) for change in extremes)
+            needs[seen.operation.index] += (self._best_explanation(seen, change, gone) for change in extremes)
         for change in gone:  # a list that had the lost append contradicts the later lists
             if change.operation and change.operation.f == TRANSACTION:
                 for seen in change.sightings:
                     needs[seen.operation.index] += (loss.behavior for loss in self._losses(change)[:1])
         return needs
 
-    def _best_explanation(self, seen: CellSighting, change: CellChange, is_gone: bool) -> Behavior | None:
+    def _best_explanation(self, seen: CellSighting, change: CellChange, gone: set[CellChange]) -> Behavior | None:
         operation = seen.operation
-        lateness = None if is_gone else next(self._lateness(seen, change), None)
+        lateness = None if change in gone else next(self._lateness(seen, change), None)
         if lateness and not self._last_reads:  # an interrupted run cannot show that the change is gone
             return lateness
         for behavior, event in self._losses(change):
-            is_likely = not lateness or operation.replica in event.keepers or behavior.seconds <= self._horizon
+            # Another replica may only be behind, so its miss suggests a loss only if the run has lost something.
+            is_likely = (
+                not lateness or operation.replica in event.keepers or (gone and behavior.seconds <= self._horizon)
+            )
             if is_likely and event.may_precede(operation):
                 return None if accepting_entry(self._entries, behavior) else behavior
         return lateness
