@@ -22,6 +22,11 @@ MESSAGE = "/tmp/run-17: this directory has no history (see run.yaml): record one
 def test_passage(passage):
     assert passage in wording(MESSAGE)
 
+def test_several_lines():
+    assert snapshot("n2 took over\\n  the old read returned 1\\n  the write") in wording(
+        "at 2 s, n2 took over\\n  the stale read returned 1\\n  the write was lost"
+    )
+
 def test_error():
     with pytest.raises(ValueError, check=message_matches(snapshot("no history .look at run.yaml."))):
         raise ValueError(MESSAGE)
@@ -54,3 +59,4 @@ def test_an_update_rewrites_only_the_outdated_passages(tmp_path: Path, monkeypat
     updated = file.read_text().replace("'", '"')
     assert 'snapshot("this directory has no history")' in updated
     assert 'snapshot("record one first")' in updated
+    assert "n2 took over\n  the stale read returned 1\n  the write" in updated

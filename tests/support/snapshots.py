@@ -7,11 +7,12 @@
 
 Use a passage where the rest of the message has paths, times or other values that vary. In a normal test run `snapshot(x)` is
 `x`, and these are the ordinary comparisons. `make update-snapshots` replaces a passage that is no longer in the message with
-the most similar passage that is.
+the most similar passage that is, and that has as many lines. If there is none, the test keeps failing.
 """
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from difflib import SequenceMatcher
@@ -20,7 +21,7 @@ from typing import Any
 from inline_snapshot import get_snapshot_value, is_snapshot
 
 _MAX_WORDS = 60
-"""The longest passage that an update proposes."""
+"""The most words that an update proposes from one line."""
 
 
 def wording(messages: str | Collection[str]) -> Any:
@@ -40,27 +41,36 @@ def message_matches(pattern: str) -> Callable[[BaseException], bool]:
 
 def matches(pattern: str, message: str) -> bool:
     """Whether the regular expression is found in the message. An update replaces it with a literal passage."""
-    literals = (re.sub(r"[][\\.*+?^$(){}|]", r"\\\g<0>", passage) for passage in _passages(message))
+
+    def literals(old: str) -> Iterator[str]:
+        for passage in _passages(message, old.replace(r"\n", "\n").count("\n")):
+            yield re.sub(r"[][\\.*+?^$(){}|]", r"\\\g<0>", passage)
+
     return _compare(pattern, lambda old: re.search(old, message) is not None, literals)
 
 
 class _Message(str):
     def __contains__(self, passage: Any) -> bool:
-        return _compare(passage, super().__contains__, _passages(self))
+        return _compare(passage, super().__contains__, self._passages_like)
 
     def startswith(self, passage: Any) -> bool:
-        return _compare(passage, super().startswith, (self[: word.end()] for word in _words(self)[:_MAX_WORDS]))
+        starts_with = super().startswith
+        return _compare(passage, starts_with, lambda old: filter(starts_with, self._passages_like(old)))
 
     def endswith(self, passage: Any) -> bool:
-        return _compare(passage, super().endswith, (self[word.start() :] for word in _words(self)[-_MAX_WORDS:]))
+        ends_with = super().endswith
+        return _compare(passage, ends_with, lambda old: filter(ends_with, self._passages_like(old)))
+
+    def _passages_like(self, old: str) -> Iterator[str]:
+        return _passages(str(self), old.count("\n"))
 
 
 class _Messages(list[str]):
     def __contains__(self, message: Any) -> bool:
-        return _compare(message, super().__contains__, self)
+        return _compare(message, super().__contains__, lambda old: self)
 
 
-def _compare(expected: Any, is_present: Callable[[Any], bool], replacements: Iterable[str]) -> bool:
+def _compare(expected: Any, is_present: Callable[[Any], bool], replacements: Callable[[str], Iterable[str]]) -> bool:
     """Return whether the expected text is present. During an update, pass `inline-snapshot` the text to keep or to use
     instead.
     """
@@ -69,7 +79,7 @@ def _compare(expected: Any, is_present: Callable[[Any], bool], replacements: Ite
     old = get_snapshot_value(expected)
     if is_present(old):
         return expected == old
-    new = _most_similar(old, replacements)
+    new = _most_similar(old, replacements(old))
     return new is not None and expected == new
 
 
@@ -90,16 +100,18 @@ def _most_similar(old: str, candidates: Iterable[str]) -> str | None:
     return best
 
 
-def _words(text: str) -> list[re.Match[str]]:
-    return list(re.finditer(r"\S+", text))
+def _passages(text: str, line_breaks: int) -> Iterator[str]:
+    """Each passage with that many line breaks that begins and ends with a word or a line.
 
-
-def _passages(text: str) -> Iterator[str]:
-    """Each run of at least three words within one line, and each shorter line."""
-    for line in text.splitlines():
-        words = _words(line)
-        if 0 < len(words) < 3:
-            yield line.strip()
-        for index, first in enumerate(words):
-            for last in words[index + 2 : index + _MAX_WORDS]:
-                yield line[first.start() : last.end()]
+    Within one line, a passage has at least three words, unless the line is shorter.
+    """
+    lines = text.split("\n")
+    for number in range(len(lines) - line_breaks):
+        block = "\n".join(lines[number : number + line_breaks + 1])
+        starts = [0, *(word.start() for word in re.finditer(r"\S+", lines[number]))]
+        last_line = len(block) - len(lines[number + line_breaks])
+        ends = [*(last_line + word.end() for word in re.finditer(r"\S+", block[last_line:])), len(block)]
+        for start, end in itertools.product(dict.fromkeys(starts), dict.fromkeys(ends)):
+            words = len(block[start:end].split())
+            if line_breaks or 0 < min(3, len(block.split())) <= words <= _MAX_WORDS:
+                yield block[start:end]
