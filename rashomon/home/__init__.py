@@ -9,6 +9,7 @@
     query.py          the filters, which are stored in the URL
     times.py          local times, and periods such as last night
     page.py           renders the list
+    live.py           follows a run in progress
     app.py            the routes
 
 The server renders all HTML from templates. The script `home.js` only fetches the list again and swaps it in.

@@ -4,6 +4,7 @@
 /<campaign>/                   the same list for one campaign, with the campaign's state
 /<campaign>/<exploration>/     the cases and saved runs of an exploration, or the analysis of a search on real replicas
 /<campaign>/<run>/             the report of a run, with links back and the marks of its findings
+                               while a run or such a search is active, its faults, roles, rates and latencies
 /-/compare?pick=A&pick=B       two runs side by side
 /?files                        the files of the results directory
 """
@@ -12,6 +13,7 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 
 from flask import Flask, Response, request
@@ -24,10 +26,12 @@ from rashomon.harness.report.comparison.page import comparison_page
 from rashomon.harness.report.comparison.run import read_compared_run
 from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.report.page import report_page
-from rashomon.harness.report.render import policy, scripts, with_navigation
-from rashomon.harness.report.run_directory import is_run_directory, read_run_directory
+from rashomon.harness.report.page_data import script_json
+from rashomon.harness.report.render import policy, scripts, style, with_navigation
+from rashomon.harness.report.run_directory import DAMAGED_DATA, is_run_directory, read_run_directory
 from rashomon.home.catalog import Catalog
 from rashomon.home.entry import ResultEntry
+from rashomon.home.live import CURRENT_SECONDS, LiveRun
 from rashomon.home.overview import Overview
 from rashomon.home.page import HomePage, home_policy, render_page
 from rashomon.home.query import HomeQuery
@@ -36,6 +40,7 @@ from rashomon.home.times import LocalClock
 
 _SCAN_WAIT_SECONDS = 0.7
 _PAGES_OF_A_DIRECTORY = ("index.html", "report.html")
+_MAX_FOLLOWED_RUNS = 4
 
 
 def make_home_app(results: Path, scan_wait_seconds: float | None = _SCAN_WAIT_SECONDS) -> Flask:
@@ -53,6 +58,7 @@ class _Site:
         self._root = results.resolve()
         self._catalog = Catalog(self._root)
         self._scan_wait_seconds = scan_wait_seconds
+        self._follow = lru_cache(_MAX_FOLLOWED_RUNS)(LiveRun)
 
     def _overview(self) -> Overview:
         """Return the current entries. While the user types a search, the result of the previous scan is good enough."""
@@ -81,6 +87,11 @@ class _Site:
         entry = overview.entries_by_path.get(path)
         if name != "index.html" and is_run_directory(directory):
             return self._report(directory, overview, entry)
+        if entry is not None and entry.status == "running" and not name and (directory / STATE).is_file():
+            entries = reversed(overview.campaigns[entry.campaign].entries)
+            return self._live(
+                overview, entry, [run for run in entries if run.kind == "run" and run.status == "running"]
+            )
         if entry is not None and entry.cases and name != "index.html" and (directory / STATE).is_file():
             return self._analysis(directory, overview, entry)
         if entry is not None and name != "index.html":
@@ -103,8 +114,7 @@ class _Site:
         page = _read_page(directory / "report.html")
         if scripts() not in page or not page.rstrip().endswith("</html>"):
             if entry is not None and entry.status == "running":
-                message = f"{entry.headline}. Its report appears here when it has ended."
-                return self._page("home_message.html", overview, entry=entry, title=entry.case, message=message)
+                return self._live(overview, entry, [entry])
             try:
                 page = report_page(read_run_directory(directory))[0]
             except Exception as error:  # the files may contain anything
@@ -113,6 +123,30 @@ class _Site:
                 )
                 return self._page("home_message.html", overview, entry=entry, title=directory.name, message=message)
         return self._with_links(page, overview, entry) if directory != self._root else _html(page)
+
+    def _live(self, overview: Overview, entry: ResultEntry, runs: list[ResultEntry]) -> Response:
+        """Serve the page of an active run or search, with the state of the first of its `runs`."""
+        live = None
+        with suppress(OSError, *DAMAGED_DATA):  # the cluster is still starting, or the files contain anything
+            live = self._follow(self._root / runs[0].path).view() if runs else None
+        script = scripts("view.js", "canvas.js", "model.js", "plots.js", "live.js")
+        page = render_page(
+            "home_live.html",
+            overview,
+            LocalClock(time.time()),
+            policy=policy(script),
+            style=style("base.css", "report.css"),
+            script=script,
+            entry=entry,
+            campaign=entry.campaign,
+            runs=runs,
+            live=live,
+            data=script_json(live and live.plots),
+            current_seconds=CURRENT_SECONDS,
+        )
+        response = _html(page)
+        response.headers["Content-Security-Policy"] = f"sandbox allow-scripts; {policy(script)}"
+        return response
 
     def _analysis(self, directory: Path, overview: Overview, entry: ResultEntry) -> Response:
         """Serve the stored analysis of a search. If it is missing or outdated, render one without saving it."""

@@ -14,6 +14,7 @@ from rashomon.harness.files import locked
 from rashomon.home.app import make_home_app
 from rashomon.node.server import Server, listen
 from tests.support.browser import BROWSERS, Browser, find_browser
+from tests.support.growing_run import GrowingRun
 from tests.support.stored_results import StoredResults
 
 EXECUTABLE = find_browser()
@@ -88,6 +89,18 @@ def test_a_run_appears_and_ends_without_a_reload(browser, stored, home, tmp_path
     assert browser.evaluate("document.querySelector('.badge.running')") is None
     assert browser.evaluate("document.activeElement.value").endswith("raft-seed-1")
     assert browser.evaluate("window.isSamePage") and browser.complaints == []
+
+
+def test_the_page_of_an_active_run_draws_its_plots_and_refreshes(browser, stored, home):
+    run = GrowingRun(stored.root / "nightly" / "run")
+    run.work(3)
+    has_ink = "(canvas) => canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height).data.some(Boolean)"
+    with locked(run.directory):
+        browser.open(f"{home}nightly/run/")
+        assert browser.evaluate(f"[...document.querySelectorAll('canvas')].filter({has_ink}).length") == 5
+        run.kill("inject")
+        browser.wait_for("document.body?.innerText.includes('kill #1')")
+    assert browser.complaints == []
 
 
 def test_two_runs_are_compared_and_reports_link_back(browser, stored, home, tmp_path):

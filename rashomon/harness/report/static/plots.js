@@ -263,7 +263,7 @@ function roleName(interval) {
 
 function drawRole(context, frame, colors, interval, x, y, width, height) {
   let ink = colors["on-role"];
-  const silent = interval.state !== "up" || !interval.role;
+  const silent = interval.state !== "up";
   if (silent) {
     const paused = interval.state === "paused";
     context.fillStyle = colors.card;
