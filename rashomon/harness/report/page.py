@@ -273,6 +273,7 @@ def finding_messages(run: RunDirectory, shown: ShownFindings, log: LogLines) -> 
     """Return the messages and log lines of each finding, by its number."""
     has_paths = any(view.facts for view in shown.findings)
     lines = with_exceptions_on_one_line(log.all_lines) if has_paths else []
+    all_keys = {key for event in (run.events if has_paths else ()) if isinstance(key := event.get("key"), str) and key}
     findings = run.results.findings
     messages_by_number = {}
     for view in shown.findings:
@@ -280,7 +281,8 @@ def finding_messages(run: RunDirectory, shown: ShownFindings, log: LogLines) -> 
         story = story_of_finding(finding, shown.faults, run.statuses)
         messages = FindingMessages(lay_out(story) if story else None, [], [])
         if finding.explanation is not None and view.facts:
-            proof_lines = lines_of_proof(lines, finding.explanation, view.began, view.ended)
+            keys = {operation.key for operation in view.operations if operation.key}
+            proof_lines = lines_of_proof(lines, finding.explanation, view.began, view.ended, keys, all_keys - keys)
             messages = FindingMessages(messages.diagram, as_sentences(finding.explanation.responses), proof_lines)
         messages_by_number[view.number] = messages
     return messages_by_number

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
 
@@ -15,6 +15,7 @@ from rashomon.harness.systems.log_text import line_pattern
 
 MAX_LINES = 16
 _MAX_WITH_VALUE = 8
+_MAX_WITHOUT_KEY = 4
 _LATE_NS = 100_000_000
 """Logs are sampled, so a line can be dated this much later than it was written."""
 _ADDRESS = re.compile(r"(?<![\d.])(\d{1,3}(?:\.\d{1,3}){3})(?::\d{1,5})?(?![\d.]\d)")
@@ -73,19 +74,39 @@ def _with_place(line: LogLine, places: Sequence[str]) -> LogLine:
 
 
 def lines_of_proof(
-    lines: Sequence[LogLine], explanation: MessageExplanation, first_ns: int, last_ns: int
+    lines: Sequence[LogLine],
+    explanation: MessageExplanation,
+    first_ns: int,
+    last_ns: int,
+    keys: Collection[str],
+    other_keys: Collection[str],
 ) -> list[LogLine]:
-    """Return the first lines with a followed value, and the rarest lines between two times, with names after addresses."""
+    """Return the log lines that concern a proof with these `keys`, with names after addresses.
+
+    These are the first lines with a followed value, the last lines with a key between two times, and the few rarest lines
+    of that time that name no key, such as an exception. A line that names only `other_keys` is left out.
+    """
     values = "|".join(map(re.escape, explanation.values)) or "(?!)"
     has_value = re.compile(rf"(?<!\d)(?:{values})(?!\d)").search
     by_time = sorted(lines, key=lambda line: line.time)
-    with_value = [line for line in by_time if has_value(line.text)][:_MAX_WITH_VALUE]
+    has_key, has_other_key = _any_key(keys).search, _any_key(other_keys).search
+    with_value = [
+        line for line in by_time if has_value(line.text) and (has_key(line.text) or not has_other_key(line.text))
+    ]
+    del with_value[_MAX_WITH_VALUE:]
     within = [line for line in by_time if first_ns <= line.time <= last_ns + _LATE_NS and line not in with_value]
-    counts = Counter(line_pattern(line.text) for line in within)
-    first_of_kind = {(line.replica, line_pattern(line.text)): line for line in reversed(within)}
+    with_key = [line for line in reversed(within) if has_key(line.text)]
+    without_key = [line for line in within if not (has_key(line.text) or has_other_key(line.text))]
+    counts = Counter(line_pattern(line.text) for line in without_key)
+    first_of_kind = {(line.replica, line_pattern(line.text)): line for line in reversed(without_key)}
     rarest = sorted(first_of_kind.values(), key=lambda line: (counts[line_pattern(line.text)], line.time))
-    chosen = {*with_value, *rarest[: MAX_LINES - len(with_value)]}
+    chosen = [*with_value, *rarest[:_MAX_WITHOUT_KEY], *with_key][:MAX_LINES]
     return [replace(line, text=_with_names(line.text, explanation.addresses)) for line in by_time if line in chosen]
+
+
+def _any_key(keys: Iterable[str]) -> re.Pattern[str]:
+    """Return a pattern for whole keys, which may follow a prefix such as `/kv/` or `test_`. `k1.2` is not in `k1.25`."""
+    return re.compile(rf"(?<![^\W_])(?:{'|'.join(map(re.escape, keys)) or '(?!)'})(?!\w|\.\d)")
 
 
 def _with_names(text: str, name_by_address: Mapping[str, str]) -> str:

@@ -392,6 +392,18 @@ def test_the_report_shows_the_path_as_text(run, tmp_path):
         assert text in page
 
 
+def test_the_log_lines_of_a_proof_concern_its_key(run):
+    run.replicated_write(3000, NEW)
+    run.read(3100, "n3", OLD)
+    of_key = ["PUT /kv/k1.2 200", "GET /kv/k1.2 200", "GET /kv/k1.2 200 again", "copied test_k1.2, k1.25"]
+    of_other_keys = ["PUT /kv/k1.25 500", "a rare line about k11.2", f"k1.25 is at offset {NEW}"]
+    without_key = [f"{word} happened" for word in ("one", "two", "three", "four", "five")]
+    lines = [LogLine(3_050_000_000, "n1", text) for text in (*of_other_keys, *of_key, *without_key)]
+    shown = lines_of_proof(lines, run.explanation(), 3 * 10**9, 3_110_000_000, ["k1.2"], ["k1.25", "k11.2"])
+    assert [line.text for line in shown if line.text not in without_key] == of_key
+    assert len(shown) == len(of_key) + 4
+
+
 def test_log_lines_have_names_and_exceptions_their_place(run):
     run.replicated_write(3000, NEW)
     run.read(3100, "n3", OLD)
@@ -413,7 +425,7 @@ def test_log_lines_have_names_and_exceptions_their_place(run):
     }
     lines = [LogLine(3_050_000_000, replica, text) for replica in texts for text in texts[replica]]
     lines += [LogLine(9 * 10**9, "n3", f"applied {NEW}"), LogLine(9 * 10**9, "n3", f"applied {NEW}1")]
-    shown = lines_of_proof(with_exceptions_on_one_line(lines), run.explanation(), 3 * 10**9, 3_110_000_000)
+    shown = lines_of_proof(with_exceptions_on_one_line(lines), run.explanation(), 3 * 10**9, 3_110_000_000, [], [])
     assert [line.text for line in shown] == snapshot(
         [
             "TimeoutError: 10.0.0.3:8000 (n3) (at /app/store.py:88)",
