@@ -45,7 +45,8 @@ def compare_command(runs: tuple[Path, ...], systems: tuple[str, ...], results: P
     Pass either two run directories or one SCENARIO. A SCENARIO is a campaign with a fixed script of operations and
     faults. The command simulates that script on two systems.
 
-    Only the outcomes of client operations are compared: success and its result, failure, or an unknown outcome. Error
+    Randomized runs on real replicas are compared by their verdicts, rates, latencies, outages and faults. In other runs,
+    the outcomes of client operations are compared: success and its result, failure, or an unknown outcome. Error
     messages, retries and timing do not count as differences.
 
     Examples:
@@ -108,6 +109,8 @@ def _compare(out: Console, directories: tuple[Path, Path], page: Path, title: st
 def print_comparison(out: Console, runs: tuple[ComparedRun, ComparedRun]) -> None:
     """Print the events of both runs, side by side if the terminal is wide enough, and then how their outcomes differ."""
     comparison = compare_runs(runs)
+    if comparison.has_figures:
+        out.print(_figures(runs, comparison), "")
     if out.width < _MIN_SIDE_BY_SIDE_WIDTH:
         _print_one_below_the_other(out, runs, comparison)
     else:
@@ -116,6 +119,16 @@ def print_comparison(out: Console, runs: tuple[ComparedRun, ComparedRun]) -> Non
     warnings = [f"{_SIDES[side]}: {warning}" for side, compared in enumerate(runs) for warning in compared.warnings]
     for sentence in (comparison.outcomes.sentence, *comparison.notes, *warnings):
         out.print(Text(sentence))
+
+
+def _figures(runs: tuple[ComparedRun, ComparedRun], comparison: RunComparison) -> Table:
+    table = plain_table()
+    for title in ("", *comparison.titles):
+        table.add_column(Text(title), overflow="fold")
+    table.add_row("Verdict", *(Text(compared.verdict, VERDICT_STYLE[compared.verdict]) for compared in runs))
+    for name in runs[0].figures:
+        table.add_row(name, *(compared.figures[name] for compared in runs))
+    return table
 
 
 def _print_one_below_the_other(out: Console, runs: tuple[ComparedRun, ComparedRun], comparison: RunComparison) -> None:

@@ -12,6 +12,7 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
+from rashomon.harness.history.events import WORK_OVER, harness_event
 from rashomon.harness.report.comparison.outcomes import compare_outcomes, read_completed_operations
 from rashomon.harness.report.comparison.page import (
     ComparedStep,
@@ -160,6 +161,51 @@ def test_randomized_runs_with_different_seeds_are_not_compared(lost_write):
     assert compare_runs((first, second)).outcomes.kind == "different outcomes"  # a scenario lists its operations
     comparison = compare_runs((replace(first, is_randomized=True), replace(second, is_randomized=True)))
     assert comparison.divergence is None and "seed (1 versus 2)" in comparison.notes[0]
+
+
+def real_run(directory, verdict, read_value, latency_ms):
+    """Write a randomized run of two seconds with ten reads and a kill, followed by a slow final read."""
+    events = []
+    for number, took_ms in enumerate([*[latency_ms] * 10, 900]):
+        common = {"process": 0, "replica": "n1", "key": "x", **READ}
+        called = number * 200_000_000
+        events.append({**common, "time": called, "type": "invoke"})
+        events.append({**common, "time": called + took_ms * 10**6, **returns(read_value)})
+    events.append({"time": 2 * 10**9, **harness_event("note", WORK_OVER)})
+    availability = {"checker": "availability", "verdict": "valid", "statistics": {"longest_unavailable_seconds": 1.5}}
+    results = {"verdict": verdict, "cluster": "local", "system": {"name": "raft"}, "checks": [availability]}
+    directory.mkdir()
+    (directory / "history.jsonl").write_text("".join(f"{json.dumps(event)}\n" for event in events))
+    (directory / "results.json").write_text(json.dumps(results))
+    (directory / "run.yaml").write_text("seed: 1\n")
+    return str(directory)
+
+
+def test_real_runs_begin_with_their_figures_and_no_read_is_marked(tmp_path):
+    runs = real_run(tmp_path / "a", "valid", 1, 4), real_run(tmp_path / "b", "unknown", 2, 30)
+    done = CliRunner().invoke(main, ["compare", *runs, "--results", str(tmp_path)])
+    assert done.exit_code == 0, done.output
+    assert [" ".join(line.split()) for line in done.output.splitlines()[1:9]] == [
+        "Verdict valid unknown",
+        "Successes 5.0/s 5.0/s",
+        "Failed or unknown 0.0/s 0.0/s",
+        "Median latency 4 ms 30 ms",
+        "95th percentile 4 ms 30 ms",
+        "Longest latency 4 ms 30 ms",
+        "Longest outage 1.5 s 1.5 s",
+        "Failover – –",
+    ]
+    page = (tmp_path / "compare.html").read_text("utf-8")
+    assert page.index("30 ms") < page.index('class="lanes"')
+    assert "replies" not in page + done.output and "<mark>" not in page
+
+
+def test_the_violation_of_a_real_run_is_marked(lost_write):
+    runs = tuple(replace(read_compared_run(directory), is_real=True, is_randomized=True) for directory in lost_write)
+    comparison = compare_runs(runs)
+    assert [event and event.kind for event in comparison.differing_events] == ["violation", None]
+    assert {event.kind for row in comparison.rows for event in row.events} == {"fault", "role", "violation"}
+    assert comparison.divergence is None
 
 
 @pytest.mark.slow

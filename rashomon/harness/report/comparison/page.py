@@ -10,6 +10,9 @@
 Two protocols exchange different messages from the start, so only the outcomes of client operations are compared (see
 `outcomes.py`). The runs diverge at the first outcome that differs. If the replica that served this operation had
 just taken over as leader, they diverge at that failover, because one run lost data there and the other did not.
+
+The concurrent clients of real runs get different outcomes from timing alone, so their operations are not compared. Such runs
+are compared by their verdicts and figures, followed by their faults, new leaders and violations.
 """
 
 from __future__ import annotations
@@ -74,27 +77,41 @@ class RunComparison:
     """The index of the row at which the runs diverge, or None if no difference was found."""
     notes: list[str]
     """Sentences that a reader needs in order not to misread the comparison."""
+    has_figures: bool
+    """Whether the comparison begins with verdicts and figures. A simulated script has too few operations for a rate."""
 
 
 def compare_runs(runs: tuple[ComparedRun, ComparedRun]) -> RunComparison:
     """Compare the outcomes of two runs, and align their events."""
-    outcomes = _compare_outcomes(runs)
     marks: list[Line | None] = [None, None]
+    if any(run.is_real and run.is_randomized for run in runs):
+        outcomes = OutcomeComparison("unrelated", "Single operations are not compared, because they depend on timing.")
+        events = [_landmarks(run) for run in runs]
+        marks = [run.violation for run in runs]
+    else:
+        outcomes = _compare_outcomes(runs)
+        events = [list(run.events) for run in runs]
     if outcomes.difference is not None:
         at_reply = outcomes.kind == "different outcomes"
         marks = [
             _find_event(run, operation, at_reply) for run, operation in zip(runs, outcomes.difference, strict=True)
         ]
-    first, second = (_excerpt(run.events, mark) for run, mark in zip(runs, marks, strict=True))
+    first, second = map(_excerpt, events, marks)
     rows = _interleave(first, second) if outcomes.kind == "unrelated" else align(first, second)
     return RunComparison(
         titles=column_titles(runs),
         rows=rows,
         outcomes=outcomes,
         differing_events=(marks[0], marks[1]),
-        divergence=_find_divergence(rows, marks, outcomes),
+        divergence=outcomes.difference and _find_divergence(rows, marks, outcomes),
         notes=_notes(runs, outcomes),
+        has_figures=any(run.is_real or run.is_randomized for run in runs),
     )
+
+
+def _landmarks(run: ComparedRun) -> list[Line]:
+    lines = [line for line in run.events if line.kind in ("fault", "role")]
+    return sorted(filter(None, [*lines, run.violation]), key=lambda line: line.time_ns)
 
 
 def _compare_outcomes(runs: tuple[ComparedRun, ComparedRun]) -> OutcomeComparison:

@@ -9,13 +9,16 @@ from itertools import islice
 from pathlib import Path
 
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis.fault_timeline import read_notes
+from rashomon.harness.history.events import WORK_OVER
 from rashomon.harness.report.comparison.outcomes import ComparedOperation, read_completed_operations
 from rashomon.harness.report.headline import headline, read_shown_findings, why_lost
 from rashomon.harness.report.narration.narrator import Fields, Line
 from rashomon.harness.report.narration.overview import narrate_overview
+from rashomon.harness.report.performance import performance_figures
 from rashomon.harness.report.run_directory import DAMAGED_DATA, RunDirectory, read_run_directory
-from rashomon.harness.report.summary import for_display, reason_lines, system_name
-from rashomon.harness.report.text import format_date, format_time, plain_text
+from rashomon.harness.report.summary import failover_time, for_display, longest_outage, reason_lines, system_name
+from rashomon.harness.report.text import format_date, format_seconds, format_time, plain_text
 from rashomon.harness.report.trace_file import find_protocol, stream_steps
 from rashomon.harness.run_result import RunResult
 
@@ -44,6 +47,12 @@ class ComparedRun:
     """The other settings that can distinguish two runs, such as the workload and the seed. Unknown settings are left out."""
     is_randomized: bool
     """Whether the operations were generated from the seed, and not listed in a scenario."""
+    is_real: bool
+    """Whether the run had real replicas, whose timing does not repeat."""
+    figures: Mapping[str, str]
+    """The rates, latencies and outages of the workload, formatted for display."""
+    violation: Line | None
+    """The worst finding, at the time at which its proof ends."""
     started: str
     warnings: Sequence[str]
     """One sentence for each reason why the events are incomplete."""
@@ -69,6 +78,11 @@ def read_compared_run(directory: Path) -> ComparedRun:
         warnings.append("The events cannot be shown, because the history or the trace is damaged.")
         events, why = [], ""
     title = result.headline or headline(result, shown).text
+    work_ended = next((note.time for note in read_notes(run.events) if note.text == WORK_OVER), shown.end)
+    figures = performance_figures((operation.displayed for operation in operations), 0, work_ended)
+    figures["Longest outage"] = format_seconds(longest_outage(result))
+    figures["Failover"] = failover_time(result) or "–"
+    worst = shown.findings[0] if shown.findings else None
     return ComparedRun(
         directory=directory,
         case=result.case,
@@ -83,6 +97,9 @@ def read_compared_run(directory: Path) -> ComparedRun:
         options={plain_text(option): plain_text(value) for option, value in system.options.items()},
         settings=_settings(run.results),
         is_randomized=bool(run.spec) and not run.spec.get("scenario"),
+        is_real=bool(run.spec) and not system.cluster_kind(result.cluster).is_simulated,
+        figures=figures,
+        violation=worst and Line(worst.ended, "violation", f"{worst.lines.label}: {worst.lines.headline}"),
         started=format_date(result.started),
         warnings=warnings,
     )
