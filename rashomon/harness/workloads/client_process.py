@@ -325,7 +325,7 @@ class ClientProcess(ABC):
         completed = context.append(completion)
         if "time" not in completed:
             return None
-        context.outcomes.add(outcome, called, completed["time"])
+        context.outcomes.add(outcome, called, completed["time"], operation["f"])
         if outcome.type == "ok":
             context.workload.observe(operation, outcome.result, self._memory)
             self.successful_kinds.update(kinds := self.kinds_of(operation))

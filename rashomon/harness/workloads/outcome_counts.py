@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import threading
 from collections import Counter
 
@@ -19,7 +18,7 @@ class OutcomeCounts:
         self._counts: Counter[str] = Counter()
         self.first_ok_at: int | None = None
         self.last_ok_at = 0
-        self.fastest_ok_seconds = math.inf
+        self._fastest_seconds_by_function: dict[str, float] = {}
         self.slowest_ok_seconds = 0.0
         self.last_return_at: int | None = None
         self.recovered_at: int | None = None
@@ -34,7 +33,7 @@ class OutcomeCounts:
         """Counts the error messages of the operations that were invoked after the time passed to `watch_for_recovery`."""
         self._healed_at: int | None = None
 
-    def add(self, outcome: Outcome, called: int, returned: int) -> None:
+    def add(self, outcome: Outcome, called: int, returned: int, function: str = "") -> None:
         with self._lock:
             self._counts[outcome.type] += 1
             self.last_return_at = returned
@@ -42,7 +41,8 @@ class OutcomeCounts:
                 self.first_ok_at = returned if self.first_ok_at is None else self.first_ok_at
                 self.last_ok_at = returned
                 seconds = (returned - called) / 1e9
-                self.fastest_ok_seconds = min(self.fastest_ok_seconds, seconds)
+                fastest = self._fastest_seconds_by_function
+                fastest[function] = min(fastest.get(function, seconds), seconds)
                 self.slowest_ok_seconds = max(self.slowest_ok_seconds, seconds)
             if self._healed_at is not None and called > self._healed_at:
                 if outcome.type != "ok":
@@ -50,6 +50,12 @@ class OutcomeCounts:
                     self._errors[" ".join((outcome.error or "no reason given").split())] += 1
                 elif self.recovered_at is None:
                     self.recovered_at = returned
+
+    @property
+    def service_seconds(self) -> float:
+        """The time that the slowest kind of operation takes if it does not have to wait, or 0 if none has succeeded."""
+        with self._lock:
+            return max(self._fastest_seconds_by_function.values(), default=0.0)
 
     def watch_for_recovery(self, healed_at: int) -> None:
         """Reset `recovered_at`, and from now on set it from the operations that are invoked after `healed_at`."""

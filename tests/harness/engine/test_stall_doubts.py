@@ -1,51 +1,41 @@
-"""A stall after the healing is a violation only if nothing but the system can explain it. Otherwise it is `unknown`."""
+"""A slow system is not blamed for a stall while it may still be working off the requests that timed out."""
 
-from __future__ import annotations
-
-import threading
-from collections.abc import Callable
-from pathlib import Path
-from typing import Any
+from types import SimpleNamespace
 
 import pytest
-from inline_snapshot import snapshot
 
-from rashomon.harness.runs.run import NoProgress, run
-from tests.support.fake_service import FakeClusterWithService
-from tests.support.snapshots import wording
+from rashomon.harness.engine.recovery.stall_doubts import doubt_about_clients
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.harness.workloads.outcome_counts import OutcomeCounts
+from rashomon.node.protocol import Outcome
 from tests.support.specs import spec_of
+from tests.support.timed_trace import ns
 
-pytestmark = pytest.mark.slow
+SPEC = spec_of(system={"name": str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml")})
 
 
-def doubt_about_stall(
-    directory: Path, at_stall: Callable[[FakeClusterWithService], object] = lambda cluster: None, **clients: Any
-) -> str:
-    """Run against replicas that close every connection after the healing. Returns why that proves nothing."""
-    cluster = FakeClusterWithService(3)
-
-    class Stall(NoProgress):
-        def phase(self, name: str) -> None:
-            if name == "healing":
-                cluster.service.modes.update(dict.fromkeys(cluster.replicas, "close before"))
-            elif name == "recovering":
-                at_stall(cluster)
-
-    spec = spec_of(
-        clients={"concurrency": 6, "rate_per_second": 300, "timeout_seconds": 5, **clients},
-        recovery_seconds=3,
-        minimum_operations=0,
+def doubt_after(timeouts, write_seconds, drained_after_seconds):
+    """Return the doubt about a store with fast reads, one of whose writes once had to wait."""
+    outcomes = OutcomeCounts()
+    for function, seconds in [("read", 0.001), ("write", write_seconds), ("write", 1.9)]:
+        outcomes.add(Outcome.ok(None), 0, ns(seconds), function)
+    outcomes.watch_for_recovery(ns(10))
+    for _ in range(timeouts):
+        outcomes.add(Outcome.info("TimeoutError: timed out"), ns(18), ns(20), "write")
+    clients = SimpleNamespace(
+        outcomes=outcomes, probe=lambda seconds: {} if seconds >= drained_after_seconds else {"write": "timed out"}
     )
-    results = run(spec, directory, Stall(), threading.Event(), lambda kind, replicas, system: cluster).as_json()
-    (liveness,) = (check for check in results["checks"] if check["checker"] == "liveness")
-    assert liveness["verdict"] == "unknown", liveness
-    return liveness["sentence"]
+    return doubt_about_clients(SPEC, clients, None, 3, ns(15))
 
 
-def test_a_replica_that_is_down(tmp_path: Path) -> None:
-    assert snapshot("n2 was not running") in wording(doubt_about_stall(tmp_path, lambda cluster: cluster.kill("n2")))
+def test_the_wait_suffices_for_a_backlog_of_slow_writes():
+    assert "serves a single client again" in doubt_after(50, write_seconds=0.8, drained_after_seconds=40)
 
 
-def test_fewer_clients_than_replicas(tmp_path: Path) -> None:
-    doubt = doubt_about_stall(tmp_path, concurrency=2, mode="pinned")
-    assert snapshot("no client sent requests to the other replicas: raise `clients.concurrency`") in wording(doubt)
+def test_a_backlog_that_may_outlast_the_longest_wait_proves_no_stall():
+    assert "may need 400 s more" in doubt_after(500, write_seconds=0.8, drained_after_seconds=400)
+
+
+@pytest.mark.parametrize("timeouts", [50, 5000])
+def test_a_fast_system_that_never_responds_again_has_stalled(timeouts):
+    assert doubt_after(timeouts, write_seconds=0.005, drained_after_seconds=float("inf")) is None

@@ -6,12 +6,13 @@ from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.monitor import Leaders
 from rashomon.harness.history.operation_errors import ENDED, OperationError
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 
-_MIN_BACKLOG_SECONDS = 15.0
-_MAX_BACKLOG_SECONDS = 180.0
-_BACKLOG_MARGIN = 4
+_MIN_WAIT_SECONDS = 15.0
+_MAX_WAIT_SECONDS = 180.0
+_WAIT_FACTOR = 4
 """While a system works off its backlog, the probe and the requests for its role keep adding to it."""
+_MIN_WAIT_FACTOR = 2
+"""A wait that is shorter than this multiple of the estimated backlog would prove nothing."""
 
 
 def doubt_about_clients(
@@ -38,14 +39,19 @@ def doubt_about_clients(
         return "no operation had ever succeeded, so check the description in a run with `faults: none`"
     was_slow = error.is_timeout and outcomes.slowest_ok_seconds > spec.clients.timeout_seconds / 2
     may_be_overloaded = was_slow and spec.requests_may_be_wrong and not spec.cluster_kind.has_virtual_time
-    if may_be_overloaded and not clients.probe(max(spec.recovery_seconds, _backlog_seconds(outcomes))):
-        advice = "lower `clients.concurrency`, or raise `clients.timeout_seconds`"
-        return f"it was slow before, and serves a single client again, so the clients overloaded it: {advice}"
-    return None
+    return _doubt_about_backlog(spec, clients) if may_be_overloaded else None
 
 
-def _backlog_seconds(outcomes: OutcomeCounts) -> float:
-    """Return how long an overloaded system gets to work off the requests that its clients have given up."""
-    counts = outcomes.counts()
-    seconds = _BACKLOG_MARGIN * (counts["fail"] + counts["info"]) * outcomes.fastest_ok_seconds
-    return min(max(seconds, _MIN_BACKLOG_SECONDS), _MAX_BACKLOG_SECONDS)
+def _doubt_about_backlog(spec: RunSpec, clients: Clients) -> str | None:
+    """Let a slow system work off the requests that its clients have given up. Return None if it still does not work then."""
+    counts = clients.outcomes.counts()
+    backlog_seconds = (counts["fail"] + counts["info"]) * clients.outcomes.service_seconds
+    wait_seconds = max(spec.recovery_seconds, _MIN_WAIT_SECONDS, min(_WAIT_FACTOR * backlog_seconds, _MAX_WAIT_SECONDS))
+    if _MIN_WAIT_FACTOR * backlog_seconds > wait_seconds:
+        evidence = f"may need {backlog_seconds:.0f} s more if"
+    elif not clients.probe(wait_seconds):
+        evidence = "serves a single client again, so"
+    else:
+        return None
+    advice = "lower `clients.concurrency`, or raise `clients.timeout_seconds`"
+    return f"it was slow before, and {evidence} the clients overloaded it: {advice}"
