@@ -11,7 +11,7 @@ clusters can detect it. To require it, a case expects `broken invariant`.
 The anomalies that an expected loss of data explains are part of that loss (`rashomon.harness.checkers.run.loss_effects`).
 
 `lists differ` is tolerated whenever a lost write is expected. A list that loses an append necessarily contradicts
-earlier reads as soon as it grows again.
+earlier reads as soon as it grows again. So is the milder `unacknowledged write lost`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import Any, NamedTuple, get_args
 
 from rashomon.harness.campaign.checks import checker_names, is_builtin
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES
+from rashomon.harness.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES, UNACKNOWLEDGED_WRITE_LOST
 from rashomon.harness.checkers.isolation.models import Contradiction
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.run.invariants import ReportedViolations
@@ -68,7 +68,7 @@ class Expectation(NamedTuple):
         """
         accepted = {*self.anomalies, *self.tolerated, BROKEN_INVARIANT}
         if "lost write" in self.anomalies:
-            accepted.add("lists differ")
+            accepted.update(("lists differ", UNACKNOWLEDGED_WRITE_LOST))
         return [name for name in dict.fromkeys(found) if name not in accepted] if self.anomalies else []
 
     def is_decided_by(self, found: Collection[str]) -> bool:

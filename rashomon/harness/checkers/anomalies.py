@@ -70,6 +70,7 @@ Anomaly = Literal[
 ]
 
 RESURRECTED_KEY: Final = "resurrected key"
+UNACKNOWLEDGED_WRITE_LOST: Final = "unacknowledged write lost"
 
 ANOMALIES: tuple[Anomaly, ...] = get_args(Anomaly)
 
@@ -105,6 +106,7 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     "no progress",
     "replica crashed",
     # The state after healing
+    UNACKNOWLEDGED_WRITE_LOST,
     "unreadable key",
     "replica behind",
     "missing write",

@@ -30,7 +30,12 @@ class Behavior:
     seconds: float = 0.0
     """The time between that event and the write's acknowledgment, or the staleness of a read."""
     parts: list[str] = field(default_factory=list)
-    """The damaged files that the error names, or the kinds of statement that an isolation anomaly needs."""
+    """The damaged files that the error names, the kinds of statement that an isolation anomaly needs, or `unacknowledged`."""
+
+    @property
+    def subject(self) -> tuple[str, ...]:
+        """What distinguishes the entries of two behaviors, apart from their times."""
+        return self.kind, self.name, *self.parts
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY, UNACKNOWLEDGED_WRITE_LOST
 from rashomon.harness.checkers.guarantees import LOSSES, MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, ReplicaExit
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
@@ -22,6 +22,7 @@ from rashomon.harness.history.functions import DELETE, OVERWRITES, READING, WRIT
 MAY_MISS_A_CHANGE = frozenset(
     {
         *LOSSES,
+        UNACKNOWLEDGED_WRITE_LOST,
         *("stale read", RESURRECTED_KEY, MISSING_WRITE, MISSING_DELETE, REPLICA_BEHIND, "replicas disagree"),
         *("order reversed", "cas on a stale value", "cas refused wrongly", "two CAS from one value"),
         *("empty although it was not", "out of order", "log position taken twice", "logs differ"),

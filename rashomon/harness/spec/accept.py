@@ -28,7 +28,7 @@ class AcceptEntry(Spec):
 
     model_config = ConfigDict(strict=True)
 
-    lost_before: Literal["takeover", "power loss", "crash"] | None = Field(
+    lost_before: Literal["takeover", "power loss", "crash", "restart"] | None = Field(
         default=None, description="Writes and deletes may be lost if they were acknowledged shortly before this event."
     )
     lost_after: Literal["takeover"] | None = Field(
@@ -37,6 +37,11 @@ class AcceptEntry(Spec):
     )
     within_seconds: float | None = Field(
         default=None, gt=0, description="The longest time between the acknowledgment and that event."
+    )
+    acknowledged: Literal[False] | None = Field(
+        default=None,
+        description="With `false`, only writes that were read but never acknowledged may be lost. Their time is that of the "
+        "first read.",
     )
     stale_seconds: float | None = Field(
         default=None, gt=0, description="A read may miss a change for this long after its acknowledgment."
@@ -65,7 +70,8 @@ class AcceptEntry(Spec):
             raise validation_error(f"an entry has exactly one of {names}: copy it from the finding")
         (subject,) = subjects
         companion = _COMPANION_BY_SUBJECT[subject]
-        if other := min(keys - {subject, companion}, default=None):
+        optional = ["acknowledged"] if companion == "within_seconds" else []
+        if other := min(keys - {subject, companion, *optional}, default=None):
             raise validation_error(f"`{other}` has no effect next to `{subject}`: remove it", other)
         if getattr(self, companion) is None and companion != "file":
             raise validation_error(f"`{subject}` needs `{companion}`: copy the entry from the finding")

@@ -149,6 +149,48 @@ def test_a_stale_read_on_a_backup_prints_no_entry_for_a_loss():
     assert checked.entries == "accept: [{stale_seconds: 1.5, reason: known bug}]"
 
 
+def test_a_stale_read_after_a_crash_prints_no_entry_for_a_loss():
+    parts = [write(1, 1), kill(2, until=2.2), read(2.5, None), write(3, 2), final(2, on="n1")]
+    assert Checked(*parts, accept=(), takeover_at=99).entries == "accept: [{stale_seconds: 1.5, reason: known bug}]"
+
+
+def test_a_stale_read_prints_no_entry_if_its_key_has_a_loss_that_none_accepts():
+    parts = [write(1, 1), write(2, 2), read(2.2, 1), write(3, 3, outcome="info"), read(3.1, 3), final(2, on="n1")]
+    checked = Checked(*parts, accept=(), takeover_at=99)
+    assert checked.verdict == "violation"
+    assert all(not finding.diagnosis.behaviors for finding in checked.findings if "kept" in finding.diagnosis.guarantee)
+
+
+ONLY_READ = [write(1, 1), write(5.5, 2, outcome="info"), read(5.6, 2), kill(6, power=True, until=7), read(8, 1)]
+
+
+@pytest.mark.parametrize("end", [[final(1, on="n1")], [write(9, 3), final(3, on="n1")]], ids=["gone", "overwritten"])
+def test_a_lost_write_that_was_only_read_has_its_own_anomaly_and_entry(end):
+    checked = Checked(*ONLY_READ, *end, accept=(), takeover_at=99)
+    assert {finding.anomaly for finding in checked.findings} == {"unacknowledged write lost"}
+    entry = "{lost_before: power loss, within_seconds: 0.5, acknowledged: false, reason: known bug}"
+    assert checked.entries == f"accept: [{entry}]"
+    accepted = Checked(*ONLY_READ, *end, **yaml.safe_load(checked.entries), takeover_at=99)
+    assert accepted.verdict == "valid"
+    assert accepted.accepted[0].startswith("accepted: 1 write, unacknowledged, the oldest 0.40 s before a power loss")
+
+
+def test_the_entry_for_unacknowledged_writes_accepts_no_acknowledged_one():
+    parts = [*ONLY_READ, write(5.9, 7, key="y"), final(1, on="n1"), read(END + 3, None, key="y", on="n1")]
+    checked = Checked(*parts, accept=[{**POWER_LOSS, "acknowledged": False}], takeover_at=99)
+    assert checked.missed == {7}
+    assert checked.entries == "accept: [{lost_before: power loss, within_seconds: 0.1, reason: known bug}]"
+    assert Checked(*parts, accept=[POWER_LOSS], takeover_at=99).verdict == "valid"
+
+
+def test_a_clean_restart_has_its_own_entry():
+    restart = [{**event, "fault": "restart"} for event in kill(6, until=7)]
+    parts = [write(1, 1), write(5, 2), restart, final(1, on="n1")]
+    checked = Checked(*parts, accept=[{**TAKEOVER, "lost_before": "crash"}], takeover_at=99)
+    assert checked.entries == "accept: [{lost_before: restart, within_seconds: 1, reason: known bug}]"
+    assert Checked(*parts, **yaml.safe_load(checked.entries), takeover_at=99).verdict == "valid"
+
+
 def test_one_older_write_among_a_hundred_is_the_finding():
     recent = [write(9 + number / 200, number) for number in range(100, 200)]
     checked = Checked(write(1, 1), write(8, 2), *recent, final(1))
@@ -428,6 +470,12 @@ def test_a_stale_read_may_order_concurrent_writes_the_other_way():
     assert Checked(*parts, accept=[STALE]).verdict == "valid"
 
 
+def test_a_compare_and_set_orders_concurrent_writes_before_a_stale_read_does():
+    writes = [write(1.2, 2, takes=0.2), write(1.3, 3, takes=0.2), operation(1.6, "cas", [3, 4], True, takes=0.2)]
+    assert Checked(*writes, read(1.7, 2, takes=0.2), final(4), accept=[STALE]).verdict == "valid"
+    assert Checked(*writes, read(2.7, 2, takes=0.2), final(4), accept=[STALE]).verdict == "violation"
+
+
 @pytest.mark.parametrize("seed", range(15))
 def test_a_random_history_is_a_violation_exactly_if_it_has_an_unlisted_miss(seed):
     print(f"seed {seed}")
@@ -504,6 +552,7 @@ def test_an_isolation_anomaly_needs_its_level_and_all_listed_statements():
         ({"reason": "known"}, "exactly one of"),
         ({**TAKEOVER, **STALE}, "exactly one of"),
         ({**STALE, "file": "pid"}, "`file` has no effect next to `stale_seconds`"),
+        ({**STALE, "acknowledged": False}, "`acknowledged` has no effect next to `stale_seconds`"),
         ({**TAKEOVER, "lost_before": "lost write"}, "takeover"),
         ({**TAKEOVER, "within_seconds": float("inf")}, "within_seconds"),
     ],

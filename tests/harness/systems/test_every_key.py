@@ -103,7 +103,7 @@ OPTIONAL: dict[str, Any] = {
 }
 ACCEPT = [
     {"lost_before": "takeover", "within_seconds": 1, "reason": "known"},
-    {"lost_after": "takeover", "within_seconds": 1, "reason": "known"},
+    {"lost_after": "takeover", "within_seconds": 1, "acknowledged": False, "reason": "known"},
     {"stale_seconds": 1, "reason": "known"},
     {"failed_start": "lock file is empty", "file": "pid", "reason": "known"},
     {"isolation": "serializable", "statements": ["delete"], "reason": "known"},

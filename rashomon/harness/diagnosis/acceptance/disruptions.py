@@ -1,23 +1,37 @@
-"""Finds the takeovers, crashes and power losses of a run, and says how long before each of them a write was acknowledged."""
+"""Finds the takeovers, restarts, crashes and power losses of a run, and how long before each a write was acknowledged."""
 
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from operator import attrgetter
+from typing import NamedTuple
 
 from rashomon.harness.checkers.diagnosis import Behavior
 from rashomon.harness.checkers.run.client_observations import possible_leaders
 from rashomon.harness.diagnosis.acceptance.entries import LOST_AFTER, LOST_BEFORE, TAKEOVER
-from rashomon.harness.diagnosis.fault_kinds import CRASH, POWER_LOSS, kind_of_injection, stops_all
+from rashomon.harness.diagnosis.fault_kinds import (
+    CRASH,
+    POWER_LOSS,
+    RESTART,
+    faults_behind,
+    kind_of_injection,
+    stops_all,
+)
+from rashomon.harness.diagnosis.fault_timeline import cut_off_peers
 from rashomon.harness.diagnosis.record import RunEvidence
 from rashomon.harness.diagnosis.timeline import Promotion, Takeover
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 
 _MAX_NOTICE_NS = 3_000_000_000
 """How much later than its first write the statuses of a busy machine may show a new leader."""
+_MIN_FAILOVER_NS = 250_000_000
+"""A shorter wait for an acknowledgment may only be a slow write."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -78,11 +92,11 @@ def find_disruptions(run: RunEvidence, writes: Sequence[HistoryOperation]) -> li
 
 def _outages(run: RunEvidence, is_direct: bool) -> Iterator[Disruption]:
     for fault in run.faults:
-        if (kind := kind_of_injection(fault)) in (CRASH, POWER_LOSS) and fault.had_effect:
+        if (kind := kind_of_injection(fault)) in (CRASH, POWER_LOSS, RESTART) and fault.had_effect:
             is_total = stops_all(fault, run.replicas)
             hits_leader = run.timeline.leaders(fault.begun_at).intersection(fault.targets)
             replicas = run.replicas if is_total or (hits_leader and not is_direct) else fault.targets
-            last_ns = fault.healing_at if is_total and fault.healing_at else fault.began
+            last_ns = fault.healing_at if is_total and fault.healing_at else fault.completed_at or fault.began
             yield Disruption(
                 name=kind,
                 writers=replicas,
@@ -100,30 +114,86 @@ def _of_takeover(
 ) -> Iterator[Disruption]:
     """`returns_ns` is when the old primary takes over again."""
     timeline = run.timeline
-    old, new, began_ns, done_ns = handover
     is_promotion = handover in timeline.promotions
+    old, new, began_ns, done_ns = handover
     if is_direct:
+        new_side = {new}
         own = [write for write in writes if write.replica == old]
         ends = [write.return_ns or 0 for write in own if write.type == "ok" and timeline.may_lead(old, write.call_ns)]
     else:
-        own = [write for write in writes if write.call_ns < began_ns]
+        began_ns, done_ns, new_side = _interruption(run, writes, handover)
+        own = [write for write in writes if write.call_ns < done_ns]
         leading = (role for role in timeline.roles if role.replica == old and role.is_leader)
         ends = [role.ended for role in leading if role.began < returns_ns]
     deposed_ns = max((end for end in ends if done_ns < end < returns_ns and not is_promotion), default=done_ns)
+    end_of_service_ns = _end_of_service(run, own, Promotion(old, new, began_ns, done_ns))
+    old_side = {*run.replicas} - new_side
     before = Disruption(
-        writers={*run.replicas} - {new} if is_direct else run.replicas,
-        last_ns=done_ns,
-        origin_ns=min(_end_of_service(run, own, handover), began_ns if is_promotion else done_ns),
+        writers=old_side,
+        last_ns=done_ns - 1,
+        origin_ns=min(end_of_service_ns, handover.began_ns if is_promotion else done_ns),
         began_ns=began_ns,
-        keepers=[new] if is_direct else run.replicas,
-        settled_ns=done_ns if is_direct else deposed_ns,
+        keepers=new_side or run.replicas,
+        settled_ns=done_ns if new_side else deposed_ns,
     )
-    yield before
+    yield before if is_direct else replace(before, writers=run.replicas)
     if deposed_ns > done_ns:
-        writers = [old] if is_direct else run.replicas
+        writers = [old] if is_direct else old_side
         yield replace(
             before, kind=LOST_AFTER, writers=writers, first_ns=began_ns, last_ns=deposed_ns, origin_ns=done_ns
         )
+
+
+class _Interruption(NamedTuple):
+    """The period in which the new primary took over."""
+
+    began_ns: int
+    done_ns: int
+    new_side: set[str]
+    """The replicas whose clients cannot reach the old primary afterwards. Empty if the writes do not show that."""
+
+
+def _interruption(run: RunEvidence, writes: Sequence[HistoryOperation], handover: Promotion) -> _Interruption:
+    """Date a takeover by the writes that other replicas pass on to the primary, because a status can be seconds late.
+
+    (n1 is cut off)   n2: write fails   n2: write fails   n2: write succeeds   (the status shows n2 as the leader)
+                                                          ^ the takeover
+
+    Clients that look the primary up still reach it in a partition, so their writes may stop later than the fault, or never.
+    """
+    old, new, began_ns, noticed_ns = handover
+    by_status = _Interruption(began_ns, noticed_ns, set())
+    if (fault := _fault_before_takeover(run, old, noticed_ns)) is None:
+        return by_status
+    cut_off = cut_off_peers(old, fault)
+    others = cut_off if new in cut_off else {*run.replicas} - {old}
+    tried = [write for write in writes if write.replica in others and fault.began <= write.call_ns < noticed_ns]
+    calls = [write.call_ns for write in tried]
+    acknowledged = sorted(write.return_ns or 0 for write in tried if write.type == "ok")
+    is_stopped = old in fault.targets and recorded_fault_traits(fault.fault).target_state is not None
+    gaps = []
+    for first_ns, last_ns in pairwise([fault.began, *acknowledged]):
+        if last_ns > noticed_ns or (last_ns > fault.healing_or_never and run.timeline.may_lead(old, last_ns)):
+            break
+        waiting = tried[bisect_left(calls, first_ns) : bisect_left(calls, last_ns)]
+        is_long = bool(waiting) and last_ns - waiting[0].call_ns > _MIN_FAILOVER_NS
+        if first_ns == fault.began and (is_long or is_stopped):
+            return _Interruption(min(began_ns, first_ns), last_ns, cut_off if new in cut_off else set())
+        if is_long and any(write.type != "ok" for write in waiting):
+            gaps.append(_Interruption(min(began_ns, first_ns), last_ns, set()))
+    return max(gaps, key=lambda gap: gap.done_ns - gap.began_ns, default=by_status)
+
+
+def _fault_before_takeover(run: RunEvidence, old: str, noticed_ns: int) -> RecordedInjection | None:
+    """Return the latest fault that has hit the old primary. A stop, a pause or a partition comes before any other."""
+    hits = (
+        fault
+        for fault in faults_behind(run.faults, noticed_ns - _MAX_NOTICE_NS, noticed_ns)
+        if (old in fault.targets or cut_off_peers(old, fault)) and run.timeline.may_lead(old, fault.begun_at)
+    )
+    return max(
+        hits, key=lambda fault: (bool(recorded_fault_traits(fault.fault).outage_phrase), fault.begun_at), default=None
+    )
 
 
 def _automatic_takeovers(run: RunEvidence, writes: Sequence[HistoryOperation], is_direct: bool) -> Iterator[Promotion]:
@@ -137,7 +207,9 @@ def _automatic_takeovers(run: RunEvidence, writes: Sequence[HistoryOperation], i
             for promotion in timeline.promotions
         )
         if new != previous.replica and not is_promotion:
-            signs = (sign for sign in by_writes if 0 <= noticed_ns - sign.noticed_ns < _MAX_NOTICE_NS)
+            fault = _fault_before_takeover(run, previous.replica, noticed_ns)
+            since_ns = min(noticed_ns - _MAX_NOTICE_NS, fault.begun_at if fault else noticed_ns)
+            signs = (sign for sign in by_writes if since_ns < sign.noticed_ns <= noticed_ns)
             first = next((sign for sign in signs if sign.replica == new), takeover)
             yield Promotion(previous.replica, new, first.earliest_ns, first.noticed_ns)
 
@@ -162,10 +234,11 @@ def _end_of_service(run: RunEvidence, writes: Sequence[HistoryOperation], handov
     A primary that merely got no write has not stopped, so this needs a write that it did not acknowledge, or a fault.
     """
     old, _, began_ns, done_ns = handover
-    last_ns = max(
-        (write.call_ns for write in writes if write.type == "ok" and write.call_ns < done_ns), default=done_ns
-    )
+    served = (write.call_ns for write in writes if write.type == "ok" and (write.return_ns or 0) < done_ns)
+    last_ns = max(served, default=done_ns)
     times = [write.call_ns for write in writes if write.call_ns > last_ns]
+    if times and (fault := _fault_before_takeover(run, old, done_ns)):
+        times.append(max(last_ns, fault.begun_at))  # it may have stopped long before the next write arrived
     times += [
         stop.time_ns for stop in run.timeline.stops if stop.node == old and stop.back_ns >= min(last_ns, began_ns)
     ]

@@ -15,6 +15,7 @@ from rashomon.harness.checkers.guarantees import (
     DELETES_KEPT,
     READS_CURRENT,
     REPLICAS_RECOVER,
+    RESULTS_CORRECT,
     WRITES_KEPT,
     severity_rank,
 )
@@ -28,10 +29,13 @@ STALE: Final = "stale_seconds"
 FAILED_START: Final = "failed_start"
 ISOLATION: Final = "isolation"
 TAKEOVER: Final = "takeover"
+UNACKNOWLEDGED: Final = "unacknowledged"
+"""In `Behavior.parts`, marks the loss of a write that was only read."""
 
 _NOUN_BY_GUARANTEE = {
     WRITES_KEPT: "write",
     DELETES_KEPT: "delete",
+    RESULTS_CORRECT: "write",
     READS_CURRENT: "read",
     REPLICAS_RECOVER: "failed start",
 }
@@ -55,6 +59,7 @@ def _accepts(entry: AcceptEntry, behavior: Behavior) -> bool:
         entry.conditions.get(behavior.kind) == behavior.name
         and behavior.seconds <= (entry.within_seconds or 0)
         and has_file
+        and (entry.acknowledged is None or UNACKNOWLEDGED in behavior.parts)
         and {*(entry.statements or ())} <= {*behavior.parts}
     )
 
@@ -62,7 +67,7 @@ def _accepts(entry: AcceptEntry, behavior: Behavior) -> bool:
 def widest(behaviors: Iterable[Behavior]) -> list[Behavior]:
     """Of the behaviors that differ only in their time, keep the longest."""
     ordered = sorted(behaviors, key=attrgetter("seconds"))
-    return list({(behavior.kind, behavior.name, *behavior.parts): behavior for behavior in ordered}.values())[::-1]
+    return list({behavior.subject: behavior for behavior in ordered}.values())[::-1]
 
 
 def needed_by_all(findings: Sequence[Sequence[Behavior]]) -> list[Behavior]:
@@ -72,7 +77,13 @@ def needed_by_all(findings: Sequence[Sequence[Behavior]]) -> list[Behavior]:
 
 def narrowest_entries(behaviors: Iterable[Behavior]) -> str:
     """Return the line that accepts these behaviors, or an empty string if there are none."""
-    entries = list(map(_narrowest_entry, widest(behaviors)))
+    by_subject = {behavior.subject: behavior for behavior in widest(behaviors)}
+    entries = [
+        _narrowest_entry(behavior)
+        for behavior in by_subject.values()
+        # The entry for acknowledged writes also covers the others.
+        if not ((wider := by_subject.get(behavior.subject[:-1])) and wider.seconds >= behavior.seconds)
+    ]
     return accept_line(entries) if entries else ""
 
 
@@ -89,7 +100,9 @@ def _narrowest_entry(behavior: Behavior) -> dict[str, object]:
         return {kind: name, "statements": list(behavior.parts)}
     limits = (round(factor * 10.0**exponent, 2) for exponent in count(-1) for factor in _ROUND_NUMBERS)
     seconds = next(int(limit) if limit.is_integer() else limit for limit in limits if limit > behavior.seconds)
-    return {kind: seconds} if kind == STALE else {kind: name, "within_seconds": seconds}
+    if kind == STALE:
+        return {kind: seconds}
+    return {kind: name, "within_seconds": seconds} | ({"acknowledged": False} if behavior.parts else {})
 
 
 def add_up(damage: Sequence[AcceptedDamage]) -> AcceptedDamage:
@@ -108,7 +121,7 @@ def describe_accepted(damage: AcceptedDamage) -> str:
     behavior = damage.behavior
     seconds = f"{behavior.seconds:.2f} s"
     circumstances = {
-        LOST_BEFORE: f"the oldest {seconds} before a {behavior.name}",
+        LOST_BEFORE: ", ".join([*behavior.parts, f"the oldest {seconds} before a {behavior.name}"]),
         LOST_AFTER: f"on the old primary, up to {seconds} after a takeover",
         STALE: f"stale by up to {seconds}",
         FAILED_START: " for ".join([f"with the error `{behavior.name}`", *behavior.parts[:1]]),

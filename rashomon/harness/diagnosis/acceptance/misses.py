@@ -34,6 +34,8 @@ class CellChange:
     known_ns: float = -1
     sightings: list[CellSighting] = field(default_factory=list)
     last_seen: float = -1
+    last_updated: float = -1
+    """The position of the last compare-and-set that has replaced it."""
 
 
 @dataclass(eq=False)
@@ -77,11 +79,16 @@ class StateCell:
                 seen.source = source
                 source.sightings.append(seen)
                 source.last_seen = max(source.last_seen, operation.began)
+                if operation.f == "cas":
+                    source.last_updated = operation.began
                 source.known = min(source.known, end_of(operation))
                 source.known_ns = min(source.known_ns, operation.return_ns or 0)
 
     def find_misses(self, may_be_lost: Callable[..., bool]) -> None:
-        """Fill in `CellSighting.missed`. Of two concurrent changes, a lost one is the newer, or else the one seen last.
+        """Fill in `CellSighting.missed`.
+
+        Of two concurrent changes, the newer is the lost one, or else the one that a compare-and-set has replaced after both,
+        or else the one seen last. A read comes last because it may be stale.
 
         `may_be_lost` takes a change, and optionally an operation before whose end it must have been lost.
         """
@@ -89,11 +96,14 @@ class StateCell:
         counts = Counter(change.state for change in self.changes)
         change_by_state = {change.state: change for change in self.changes if counts[change.state] == 1}
 
+        def rank(change: CellChange, rival: CellChange) -> tuple[bool, bool, float]:
+            return may_be_lost(change), change.last_updated > rival.known, change.last_seen
+
         def is_newer(change: CellChange, source: CellChange, settled: float) -> bool:
             if change.began > settled:
                 return True
             is_contested = change.last_seen > source.known
-            return is_contested and (may_be_lost(change), change.last_seen) > (may_be_lost(source), source.last_seen)
+            return is_contested and rank(change, source) > rank(source, change)
 
         for source in filter(None, dict.fromkeys(seen.source for seen in self.observations)):
             end = max(end_of(seen.operation) for seen in source.sightings)

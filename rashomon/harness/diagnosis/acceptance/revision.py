@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.diagnosis import Behavior
 from rashomon.harness.diagnosis.acceptance.disruptions import Disruption
-from rashomon.harness.diagnosis.acceptance.entries import LOST_AFTER, STALE, accepting_entry
+from rashomon.harness.diagnosis.acceptance.entries import LOST_AFTER, STALE, UNACKNOWLEDGED, accepting_entry
 from rashomon.harness.diagnosis.acceptance.misses import (
     CellChange,
     CellSighting,
@@ -123,11 +123,12 @@ class Revision:
         if change.operation is None or change in self._shown_at_end:
             return []
         losses = []
+        parts = [] if change.operation.type == "ok" else [UNACKNOWLEDGED]
         for event in self._disruptions:
             behavior = event.behavior(change.operation.replica, change.known_ns)
             sightings = (seen.operation for seen in change.sightings)
             if behavior and not any(map(event.is_over_for, sightings)):
-                losses.append(_Loss(behavior, event))
+                losses.append(_Loss(replace(behavior, parts=parts), event))
         return sorted(losses, key=lambda loss: (int(loss.behavior.seconds), loss.disruption.precedence))
 
     def _may_be_lost(self, change: CellChange, before: HistoryOperation | None = None) -> bool:
@@ -294,31 +295,42 @@ class Revision:
         steps = [[f, key, patched(key, value) if f == "r" else value] for f, key, value in event["result"]]
         return {**event, "result": steps}
 
-    def needs_by_operation(self) -> dict[int, list[Behavior | None]]:
-        """Return what would accept the unmatched misses, by the `index` of their operations. None stands for nothing."""
-        needs: dict[int, list[Behavior | None]] = defaultdict(list)
+    def needs(self) -> dict[int | str, list[Behavior | None]]:
+        """Return what would accept the unmatched misses, by the `index` of their operations. None stands for nothing.
+
+        What the last reads have missed is also listed under their keys.
+        """
+        needs: dict[int | str, list[Behavior | None]] = defaultdict(list)
         gone = {
             change for seen, missed in self._unmatched.items() if seen in self._last_observations for change in missed
         }
+        lossy = {loss.behavior.name for change in gone for loss in self._losses(change)[:1]}
         for seen, missed in self._unmatched.items():
-            extremes = {missed[0], missed[-1]}
-            needs[seen.operation.index] += (self._best_explanation(seen, change, gone) for change in extremes)
+            acknowledged = [change for change in missed if change.operation and change.operation.type == "ok"]
+            extremes = {missed[0], missed[-1], *acknowledged[:1], *acknowledged[-1:]}
+            own = [self._best_explanation(seen, change, change in gone, lossy) for change in extremes]
+            needs[seen.operation.index] += own
+            if seen in self._last_observations:
+                needs[seen.operation.key] += own
         for change in gone:  # a list that had the lost append contradicts the later lists
             if change.operation and change.operation.f == TRANSACTION:
                 for seen in change.sightings:
                     needs[seen.operation.index] += (loss.behavior for loss in self._losses(change)[:1])
         return needs
 
-    def _best_explanation(self, seen: CellSighting, change: CellChange, gone: set[CellChange]) -> Behavior | None:
+    def _best_explanation(
+        self, seen: CellSighting, change: CellChange, is_gone: bool, lossy: set[str]
+    ) -> Behavior | None:
+        """`lossy` names the kinds of event after which some change was missing until the end."""
         operation = seen.operation
-        lateness = None if change in gone else next(self._lateness(seen, change), None)
+        lateness = None if is_gone else next(self._lateness(seen, change), None)
         if lateness and not self._last_reads:  # an interrupted run cannot show that the change is gone
             return lateness
         for behavior, event in self._losses(change):
-            # Another replica may only be behind, so its miss suggests a loss only if the run has lost something.
-            is_likely = (
-                not lateness or operation.replica in event.keepers or (gone and behavior.seconds <= self._horizon)
-            )
+            # write 1   (crash)   read -> null   write 2      the replica may only have been slow to replay its journal
+            is_keeper = operation.replica in event.keepers
+            has_lost_others = event.name in lossy and (is_keeper or behavior.seconds <= self._horizon)
+            is_likely = not lateness or has_lost_others or (is_keeper and UNACKNOWLEDGED in behavior.parts)
             if is_likely and event.may_precede(operation):
                 return None if accepting_entry(self._entries, behavior) else behavior
         return lateness

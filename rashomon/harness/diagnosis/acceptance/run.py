@@ -11,6 +11,7 @@ from typing import Any
 
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
+from rashomon.harness.checkers.anomalies import UNACKNOWLEDGED_WRITE_LOST
 from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.harness.checkers.guarantees import (
     DELETES_KEPT,
@@ -18,12 +19,21 @@ from rashomon.harness.checkers.guarantees import (
     REPLICAS_RECOVER,
     TRANSACTIONS_ISOLATED,
     WRITES_KEPT,
+    guarantee_of,
 )
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.acceptance.disruptions import Disruption, find_disruptions
-from rashomon.harness.diagnosis.acceptance.entries import FAILED_START, ISOLATION, accepting_entry, add_up, widest
+from rashomon.harness.diagnosis.acceptance.entries import (
+    FAILED_START,
+    ISOLATION,
+    STALE,
+    UNACKNOWLEDGED,
+    accepting_entry,
+    add_up,
+    widest,
+)
 from rashomon.harness.diagnosis.acceptance.revision import Promise, Revision
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts, root_of_failed_start
 from rashomon.harness.diagnosis.fault_kinds import faults_behind, kinds_of_injections
@@ -38,6 +48,7 @@ from rashomon.harness.workloads import WORKLOADS
 _REGISTER_MODELS = ("register", "kv")
 _ELEMENT_MODELS = ("set", "eventual-set", "log")
 _ORDERING_CHECKERS = frozenset({"sequential", "causal", "consistency"})
+_UNACKNOWLEDGED_LOSS = "A write was lost after a client had read it. The write was never acknowledged."
 
 Statuses = Callable[[], Sequence[dict[str, Any]]]
 
@@ -89,10 +100,37 @@ class RunAcceptance:
         return self._accepted_misses.revised(history) if self._accepted_misses else history
 
     def sift(self, results: Sequence[CheckResult]) -> list[CheckResult]:
+        results = [
+            self._with_unacknowledged_losses(result) if result.verdict == "violation" else result for result in results
+        ]
         if not self._spec.accept:
-            return list(results)
+            return results
         explained = explain_failed_starts(results, self._run.faults, self._history)
         return [self._sifted(result) if result.verdict == "violation" else result for result in explained]
+
+    @cached_property
+    def _needs(self) -> dict[int | str, list[Behavior | None]]:
+        return self._revision.needs() if self._revision else {}
+
+    def _needs_of(self, finding: Finding) -> list[Behavior | None]:
+        return [need for operation in finding.operations for need in self._needs.get(operation.get("index", -1), ())]
+
+    def _misses_only_unacknowledged_writes(self, finding: Finding) -> bool:
+        """Return False in a run that has also lost acknowledged writes, since the finding is then part of that loss."""
+        if not any(operation.get("type") == "info" for operation in finding.operations):
+            return False
+        own = self._needs_of(finding)
+        losses = (need for needs in self._needs.values() for need in needs if not need or need.kind != STALE)
+        return bool(own) and all(need and UNACKNOWLEDGED in need.parts for need in (*own, *losses))
+
+    def _with_unacknowledged_losses(self, result: CheckResult) -> CheckResult:
+        findings = [
+            replace(finding, anomaly=UNACKNOWLEDGED_WRITE_LOST, sentence=f"{_UNACKNOWLEDGED_LOSS}\n{finding.sentence}")
+            if self._misses_only_unacknowledged_writes(finding)
+            else finding
+            for finding in result.findings
+        ]
+        return replace(result, findings=findings)
 
     def _sifted(self, result: CheckResult) -> CheckResult:
         others = [finding for finding in result.findings if not self._accept(finding)]
@@ -124,6 +162,10 @@ class RunAcceptance:
     def _damage(self, behavior: Behavior, guarantee: str, first_ns: float, last_ns: float) -> AcceptedDamage:
         entry = accepting_entry(self._spec.accept, behavior)
         assert entry is not None
+        if entry.acknowledged is False:
+            guarantee = guarantee_of(UNACKNOWLEDGED_WRITE_LOST, self._run.has_transactions)
+        elif entry.within_seconds:  # the record adds up writes of both kinds
+            behavior = replace(behavior, parts=[])
         faults = kinds_of_injections(faults_behind(self._run.faults, first_ns, last_ns))
         return AcceptedDamage(
             entry=str(entry), reason=entry.reason, guarantee=guarantee, faults=faults, behavior=behavior, count=1
@@ -144,14 +186,16 @@ class RunAcceptance:
     def with_behaviors(self, checks: Sequence[CheckResult]) -> list[CheckResult]:
         """Add to each diagnosis what has to be accepted for its finding, and for all misses of the same kind in the run."""
         has_proofs = any(finding.operations for check in checks for finding in check.findings)
-        needs = self._revision.needs_by_operation() if has_proofs and self._revision else {}
+        needs = self._needs if has_proofs else {}
         worst = widest(filter(None, (behavior for behaviors in needs.values() for behavior in behaviors)))
 
         def completed(finding: Finding) -> Finding:
-            own = [need for operation in finding.operations for need in needs.get(operation.get("index", -1), ())]
-            kinds = {(need.kind, need.name) for need in own if need} if all(own) else set()
+            own = self._needs_of(finding) if needs else []
+            if own and finding.diagnosis and finding.diagnosis.guarantee == WRITES_KEPT:
+                own += needs.get(finding.key or "", ())  # a stale read can stand for the loss on its key
+            kinds = {need.subject for need in own if need} if all(own) else set()
             whole = self._behavior_of(finding)
-            behaviors = [whole] if whole else [need for need in worst if (need.kind, need.name) in kinds]
+            behaviors = [whole] if whole else [need for need in worst if need.subject in kinds]
             return replace(finding, diagnosis=finding.diagnosis and replace(finding.diagnosis, behaviors=behaviors))
 
         return [replace(check, findings=list(map(completed, check.findings))) for check in checks]

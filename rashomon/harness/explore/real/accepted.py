@@ -6,9 +6,15 @@ entry covers that run any more, it counts like any finding from before a change 
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
+from rashomon.harness.checkers.anomalies import RESURRECTED_KEY, UNACKNOWLEDGED_WRITE_LOST
 from rashomon.harness.checkers.diagnosis import AcceptedDamage
-from rashomon.harness.checkers.guarantees import DELETES_KEPT, READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
+from rashomon.harness.checkers.guarantees import (
+    DELETES_KEPT,
+    READS_CURRENT,
+    REPLICAS_RECOVER,
+    RESULTS_CORRECT,
+    WRITES_KEPT,
+)
 from rashomon.harness.checkers.run.conditions import LOST_WRITE
 from rashomon.harness.checkers.run.liveness import CRASHED
 from rashomon.harness.diagnosis.acceptance.entries import are_accepted, describe_accepted
@@ -20,6 +26,7 @@ from rashomon.harness.run_result import Damage
 _ANOMALY_BY_GUARANTEE = {
     WRITES_KEPT: LOST_WRITE,
     DELETES_KEPT: RESURRECTED_KEY,
+    RESULTS_CORRECT: UNACKNOWLEDGED_WRITE_LOST,
     READS_CURRENT: "stale read",
     REPLICAS_RECOVER: CRASHED,
 }
@@ -42,14 +49,13 @@ def note_accepted(state: SearchState, trial: Trial, outcome: RunOutcome) -> None
             sightings=[Damage(guarantee=accepted.guarantee, anomaly=anomaly, faults=accepted.faults)],
             behaviors=[accepted.behavior],
         )
-        kind = trial.subject, accepted.behavior.kind, accepted.behavior.name
-        same = [known for known in state.accepted_findings if kind in _kinds_of(known)]
+        same = [known for known in state.accepted_findings if _kind_of(known) == _kind_of(finding)]
         worst = max([*same, finding], key=lambda known: known.behaviors[0].seconds)
         state.accepted_findings = [*(known for known in state.accepted_findings if known not in same), worst]
 
 
-def _kinds_of(finding: RealFinding) -> list[tuple[int, str, str]]:
-    return [(finding.subject, behavior.kind, behavior.name) for behavior in finding.behaviors]
+def _kind_of(finding: RealFinding) -> tuple[object, ...]:
+    return finding.subject, *finding.behaviors[0].subject
 
 
 def is_accepted(finding: RealFinding, subject: Subject) -> bool:
