@@ -26,6 +26,14 @@ settings.load_profile("rashomon")
 SHUFFLE_SEED = os.environ.get("RASHOMON_SHUFFLE")
 
 
+@pytest.fixture
+def real_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the scripts of a cluster in this process use real files, through which the test can watch or steer them."""
+    monkeypatch.setattr(
+        "rashomon.harness.clusters.networks.namespaces.Namespaces._mount_shared_view", lambda *arguments: None
+    )
+
+
 @pytest.fixture(autouse=True)
 def _own_secrets() -> Generator[None]:
     """Forget the secrets that a test has learned, which would be hidden in the messages of later tests."""

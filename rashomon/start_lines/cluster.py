@@ -6,7 +6,6 @@ from functools import partial
 
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.clusters.private_views.client_files import give_clients_private_files
 from rashomon.harness.systems.start_lines.lines import ports_by_replica
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.start_lines.host import LineProcesses
@@ -18,6 +17,5 @@ def create_cluster(replicas: int, system: StartLinesSystem, detached: bool = Fal
     description = system.description
     children = Children(system, replicas, detached)
     network = SharedLocalhost(ports_by_replica(description.start), children, system.project, description.data_paths)
-    give_clients_private_files(network, children, system, description.data_paths)
     in_order = partial(OperatedReplicas, network=network)
     return RealCluster(LineProcesses(children, network), network, system, replicas, replica_set=in_order)

@@ -12,7 +12,6 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.files import name_in_project
 from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.private_views.views import STEPS
-from rashomon.harness.systems.own_errors import PRIVATE_FILE_ERRORS
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.system import System
@@ -28,8 +27,6 @@ _MAX_LISTED = 5
 
 class LineProcesses(Processes):
     """Runs start lines in the namespaces of `network`."""
-
-    own_errors = PRIVATE_FILE_ERRORS
 
     def __init__(self, children: Children, network: SharedLocalhost) -> None:
         super().__init__(children, network.enter)

@@ -93,7 +93,7 @@ class SharedLocalhost(Namespaces):
         view = view or self.views.new_view(f"{member}.files" if programs.folder == cluster else programs.folder.name)
         is_line = member in self.replicas or programs.project is not None
         directory = self._project if is_line else cluster  # where the clients create their socket
-        return super().enter(member, replace(programs, folder=directory), view)
+        return super().enter(member, replace(programs, folder=directory), {**view, "hides_sockets": not is_line})
 
     def listeners(self, replica: str) -> list[Listener]:
         """Return the sockets on which a replica listens. Empty if it has not entered its network yet."""

@@ -85,7 +85,7 @@ def test_a_resumed_search_runs_its_earlier_flows_last_and_keeps_the_numbers_of_f
 @pytest.mark.smoke
 def test_earlier_runs_alone_never_pass_an_invocation(campaign, monkeypatch):
     outcomes = iter([VALID, RunOutcome("failed", "no cluster", "run")])
-    monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(runner, "observe_files", lambda *arguments: None)
     monkeypatch.setattr(runner.SearchRunner, "_execute", lambda *arguments, is_alone: next(outcomes))
     arguments = [str(campaign), "--results", str(campaign.parent / "results"), "--minutes", "1e-9"]
     assert [CliRunner().invoke(explore_command, arguments).exit_code for _ in range(2)] == [0, 4]

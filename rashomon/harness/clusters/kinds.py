@@ -31,7 +31,6 @@ from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.clusters.networks.direct import DirectAccess
 from rashomon.harness.clusters.networks.namespaces import Namespaces, NamespacesToRunning
 from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
-from rashomon.harness.clusters.private_views.client_files import give_clients_private_files
 from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.extensions import START_LINES_CLUSTER, load_part
 from rashomon.harness.systems.compose.system import ComposeSystem
@@ -78,7 +77,7 @@ def processes_behind_proxies(replicas: int, system: System, detached: bool = Fal
 def processes_in_namespaces(replicas: int, system: System, detached: bool = False) -> RealCluster:
     children = Children(system, replicas, detached)
     network = Namespaces(replica_names(replicas), children, None if isinstance(system, ExternalSystem) else _PORT)
-    give_clients_private_files(network, children, system)
+    network.private_project = system.path.parent if isinstance(system, ExternalSystem) else None
     return RealCluster(Processes(children, network.enter), network, system, replicas)
 
 
@@ -92,14 +91,17 @@ def services(replicas: int, system: System, detached: bool = False) -> RealClust
     children = Children(system, replicas, detached)
     host = Services(replicas, children, system)
     network = NamespacesOfServices(replica_names(replicas), host, children)
-    give_clients_private_files(network, children, system)
+    network.private_project = system.client_kind.private_directory
     supervise = partial(Supervisor, host=host, used_links=network.used_links)
     return RealCluster(host, network, system, replicas, supervise=supervise)
 
 
 def running_replicas(replicas: int, system: System, detached: bool = False) -> RealCluster:
+    assert isinstance(system, ExternalSystem)
     addresses, children = _addresses(replicas, system), Children(system, replicas, detached)
-    return RealCluster(Running(addresses, children), NamespacesToRunning(addresses, children), system, replicas)
+    network = NamespacesToRunning(addresses, children)
+    network.private_project = system.client_kind.private_directory
+    return RealCluster(Running(addresses, children), network, system, replicas)
 
 
 def running_behind_proxies(replicas: int, system: System, detached: bool = False) -> RealCluster:
@@ -113,8 +115,7 @@ def running_without_links(replicas: int, system: System, detached: bool = False)
     return RealCluster(Running({}, children), DirectAccess(replica_names(replicas), children), system, replicas)
 
 
-def _addresses(replicas: int, system: System) -> dict[str, str]:
-    assert isinstance(system, ExternalSystem)
+def _addresses(replicas: int, system: ExternalSystem) -> dict[str, str]:
     if replicas > len(listed := system.addresses):
         raise ClusterError(f"{system.path} lists addresses for {len(listed)} replicas, not {replicas}")
     return dict(zip(replica_names(replicas), listed, strict=False))

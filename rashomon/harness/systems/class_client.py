@@ -15,6 +15,7 @@ class ClassClient(ClientInterface):
         """`name` is `file.py:Class`, relative to `directory`. `source` is None for a class that needs no validation."""
         self._directory = directory
         self._source = source
+        self.private_directory = directory if source else None
         self.described_as = name
         self.client_name = name.rpartition(":")[2]
         self.methods = source.methods if source else None

@@ -69,7 +69,7 @@ class ClientInterface(ABC):
     image_of = ""
     """The Compose service whose files the client needs, or ""."""
     private_directory: Path | None = None
-    """The directory in which the client runs a program of this machine. Such a program gets a private view of all files."""
+    """The directory of the description, if the client runs code of the user, which gets a private view of all files."""
     advice: ClientAdvice = CLASS_ADVICE
     """The questions that help to rule out the client as the cause of a finding."""
     drivers: Sequence[Software] = ()

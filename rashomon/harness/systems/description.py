@@ -95,7 +95,7 @@ class Description(DescriptionPart):
         description="The shell script that runs one replica in the foreground. Start its last command with `exec`, so that "
         "the program receives signals. A mapping such as `{redis: ..., sentinel: ...}` runs several programs, which are "
         "killed and paused together. Each replica has its own network namespace, in which all ports are free, and its own "
-        "`/tmp`.",
+        "`/tmp`. It cannot change [your files](#private-files).",
     )
     kinds: ReplicaKinds = Field(
         default={},

@@ -52,6 +52,7 @@ from rashomon.harness.systems.client_class import ClientClass
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
 from rashomon.harness.systems.description import Description, files_without_here
 from rashomon.harness.systems.external_client import ExternalClient
+from rashomon.harness.systems.own_errors import hint_for_private_files
 from rashomon.harness.systems.place import PING_SECONDS, Place, ProgramEnded, Programs, RunClients
 from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
 from rashomon.harness.systems.routers import routers_of
@@ -409,7 +410,7 @@ class ExternalSystem(System):
             paths = (self.path.parent / f"{module[1]}{suffix}" for suffix in ("", ".py"))
             if any(path.exists() for path in paths):
                 return "; each replica runs in its own directory, so start Python with PYTHONPATH=$HERE"
-        return self.how_to_install if exit_code == _EXIT_NOT_FOUND else ""
+        return self.how_to_install if exit_code == _EXIT_NOT_FOUND else hint_for_private_files(reason)
 
     def hint_for_silence(self, replica: str, ports: Sequence[int]) -> str:
         if "ConnectionRefusedError" not in self.last_error:

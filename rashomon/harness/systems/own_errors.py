@@ -33,10 +33,15 @@ PRIVATE_FILE_ERRORS = (
     OwnError(
         re.compile(r"[Cc]ross-device link|\bEXDEV\b"),
         "the private files allow no rename between top-level directories such as /tmp and /home, and without root none of an "
-        "existing directory with files: set TMPDIR in the line, or add the directory to `data_paths`",
+        "existing directory with files: set TMPDIR for the program, or keep its data in a new directory or in `data_paths`",
     ),
 )
-"""The limits of the overlays that start lines use."""
+"""The limits of the overlays that make files private."""
+
+
+def hint_for_private_files(output: str) -> str:
+    """Return advice to append to the error message for a program that has failed with this output, or an empty string."""
+    return next((f"; {explanation}" for pattern, explanation in PRIVATE_FILE_ERRORS if pattern.search(output)), "")
 
 
 def describe_own_error(logs: Path, errors: Sequence[OwnError]) -> str | None:

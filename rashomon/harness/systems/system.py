@@ -203,8 +203,6 @@ class System(ABC):
     """Whether a client with a `client_interface` must pass `rashomon check-client` before its first campaign."""
     has_local_files: ClassVar[bool] = True
     """Whether the files of started replicas are in directories whose changes the harness can watch."""
-    has_private_files: ClassVar[bool] = False
-    """Whether each replica has a private view of all files, so that no other cluster can see what it writes."""
     can_be_watched: ClassVar[bool] = True
     """Whether the replicas' log lines can trigger faults, and also their file changes unless they are containers."""
     needs_docker: ClassVar[bool] = False

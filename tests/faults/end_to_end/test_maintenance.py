@@ -11,6 +11,7 @@ from tests.harness.systems.end_to_end.test_scripts import execute
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.usefixtures("real_files")
 def test_a_task_that_always_fails_makes_the_run_unknown(tmp_path, monkeypatch):
     monkeypatch.setattr(maintenance, "_PAUSE_SECONDS", (0.1, 0.1))
     tasks = {

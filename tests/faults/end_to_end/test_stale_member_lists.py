@@ -99,6 +99,7 @@ run: echo $MEMBERS > $HERE/$ME.tmp; mv $HERE/$ME.tmp $HERE/$ME.members; exec sle
 """
 
 
+@pytest.mark.usefixtures("real_files")
 def test_a_newcomer_is_started_with_the_members_that_the_confirming_replica_knows(tmp_path: Path) -> None:
     require_networks()
     (tmp_path / "client.py").write_text(CLIENT)

@@ -21,7 +21,8 @@ from tests.support.search_runs import KILL_ONE, capable_machine, choice_of, dama
 TRIAL = Trial("shape", 0, choice_of(KILL_ONE), "kill")
 HELD = GuaranteeTest(guarantee="writes are kept", faults="crash", outcome="held")
 VALID = RunOutcome("valid", "", "", guarantees=RunGuarantees(names=["writes are kept"], tests=[HELD]))
-LOST = violation(damage("lost write", "crash"), order_anomalies=["lost write"])
+LOST = violation(damage("lost write", "crash"))
+"""A violation that no wrong order of operations proves."""
 
 
 def discount(outcome):
@@ -34,7 +35,7 @@ def search():
 
 
 def record_shared(search, outcome, trial=TRIAL):
-    search.record(trial, search.confirmations.discount(trial, outcome, may_share_files=True))
+    search.record(trial, search.confirmations.discount(trial, outcome))
 
 
 def repeat_alone(search, *outcomes):
@@ -83,7 +84,7 @@ def test_other_clusters_do_not_lower_the_load_of_later_runs():
 
 
 @pytest.mark.parametrize("misses", [0, ATTEMPTS - 1])
-def test_with_files_that_may_be_shared_a_violation_counts_once_it_recurs_alone(search, misses):
+def test_a_violation_that_load_may_cause_counts_once_it_recurs_alone(search, misses):
     record_shared(search, LOST)
     assert not search.state.findings
     repeat_alone(search, *[VALID] * misses, LOST)

@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from rashomon.harness.clusters.tracing.used_files import FileUseTracer
-from rashomon.harness.explore.real.loaded_files import changed_files, select_loaded_files, shared_files
+from rashomon.harness.explore.real.loaded_files import changed_files, select_loaded_files
 from rashomon.harness.explore.real.programs import digest_programs
 from rashomon.harness.explore.real.resume import find_resumption
 from tests.support.ordinary_user import as_ordinary_user
@@ -152,22 +152,3 @@ def test_a_change_of_the_variables_of_start_lines_is_noticed(tmp_path, monkeypat
     before = digest_programs(subjects[0].cases, Path("results"))
     Path(".env").write_text("SYNC=always")
     assert digest_programs(subjects[0].cases, Path("results"))[".env"] != before[".env"]
-
-
-@pytest.mark.parametrize(
-    ("script", "shared"),
-    [
-        ("mkdir own; ln -s own data; echo > data/log", []),
-        ("ln -s ../disk data; echo > data/log", ["disk/log"]),
-        ("$PYTHON -BSc \"import os; os.open('../disk', os.O_TMPFILE | os.O_RDWR)\" || true", []),
-    ],
-)
-def test_a_file_is_shared_if_it_has_a_name_outside_the_cluster(tmp_path, script, shared):
-    require_strace()
-    for name in ("replica", "disk"):
-        (tmp_path / name).mkdir()
-    tracer = FileUseTracer(tmp_path)
-    command = tracer.wrap(["env", f"PYTHON={sys.executable}", "sh", "-euc", script])
-    subprocess.run(command, cwd=tmp_path / "replica", check=True, capture_output=True)
-    shutil.rmtree(tmp_path / "replica")
-    assert shared_files(tracer.used_files(), tmp_path) == [tmp_path / name for name in shared]

@@ -13,7 +13,6 @@ from click.testing import CliRunner
 from rashomon.cli import explore_real
 from rashomon.cli.main import main
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.clusters.tracing.used_files import UsedFiles
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import RemoteCallFailed, WorkersLost
@@ -31,12 +30,6 @@ STALL = RunOutcome("violation", "stalled", "folder", ["no progress"])
 PROVED = replace(LOST, order_anomalies=["lost write"])
 
 
-@pytest.fixture
-def private_files(monkeypatch):
-    monkeypatch.setattr(runner.SystemFileUse, "may_share_files", lambda *arguments: False)
-
-
-@pytest.mark.usefixtures("private_files")
 @pytest.mark.parametrize(
     ("together", "alone", "runs", "anomalies"),
     [
@@ -66,7 +59,7 @@ def test_what_load_could_explain_counts_only_if_it_recurs_alone(
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
     monkeypatch.setattr(runner, "can_be_measured", lambda plan: False)
     monkeypatch.setattr(Capacity, "has_room", lambda self: True)
-    monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(runner, "observe_files", lambda *arguments: None)
     monkeypatch.setattr(runner.SearchRunner, "_execute", execute)
     arguments = [
         str(describe(tmp_path)),
@@ -84,24 +77,6 @@ def test_what_load_could_explain_counts_only_if_it_recurs_alone(
     assert {name for run in state["runs"] for name in run["anomalies"]} == anomalies
     assert {name for finding in state["findings"] for name in finding["anomalies"]} == anomalies
     assert result.exit_code == (1 if anomalies else 0)
-
-
-@pytest.mark.parametrize(
-    ("written", "is_shared"),
-    [("removed/n1/log", False), ("/tmp/no-such-store.pid", False), ("/dev/null", False), ("store.db", True)],
-)
-def test_a_replica_that_writes_outside_its_directory_gets_one_cluster_at_a_time(
-    tmp_path, monkeypatch, written, is_shared
-):
-    alone = []
-    monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
-    monkeypatch.setattr(runner, "can_be_measured", lambda plan: False)
-    monkeypatch.setattr(runner.SystemFileUse, "_used_files", lambda *arguments: UsedFiles(written={tmp_path / written}))
-    monkeypatch.setattr(runner.SearchRunner, "_execute", lambda _, trial, is_alone: alone.append(is_alone) or VALID)
-    arguments = [str(describe(tmp_path)), "--runs", "3", "--results", str(tmp_path / "results")]
-    result = CliRunner().invoke(main, ["explore", *arguments])
-    assert alone == [True, is_shared, is_shared]
-    assert ("One cluster runs at a time" in result.output) == is_shared
 
 
 def test_runs_that_end_in_any_order_are_not_handed_out_twice(tmp_path):
@@ -179,7 +154,7 @@ def explore_with_workers(tmp_path, monkeypatch, execute_in_worker, runs):
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
     monkeypatch.setattr(runner, "can_be_measured", lambda plan: False)
     monkeypatch.setattr(runner.LocalMachine, "has_room", lambda self, running: running < 2)
-    monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(runner, "observe_files", lambda *arguments: None)
     monkeypatch.setattr(runner, "execute", lambda *arguments: VALID)
     monkeypatch.setattr(runner.LocalMachine, "execute", lambda self, *arguments: execute_in_worker(*arguments))
     arguments = [str(describe(tmp_path)), "--jobs=2", f"--runs={runs}", "--json", f"--results={tmp_path / 'results'}"]
@@ -203,12 +178,6 @@ def test_a_violation_is_not_forgotten_if_its_worker_is_lost(tmp_path, monkeypatc
     assert "failed after its violation" in document["runs"][1]["reason"]
 
 
-def test_a_violation_next_to_clusters_with_common_files_must_recur_alone_even_with_jobs(tmp_path, monkeypatch):
-    document = explore_with_workers(tmp_path, monkeypatch, lambda *arguments: PROVED, runs=3)
-    assert (document["verdict"], document["findings"]) == ("unknown", [])
-
-
-@pytest.mark.usefixtures("private_files")
 def test_an_error_in_one_run_does_not_discard_the_violation_of_another(tmp_path, monkeypatch):
     both_running = threading.Barrier(2, timeout=60)
     has_ended = threading.Event()

@@ -37,7 +37,7 @@ def explore(tmp_path, monkeypatch):
     Path("plan.yaml").write_text(CAMPAIGN % "kill: {power: false}")
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
     monkeypatch.setattr(runner, "can_be_measured", lambda plan: False)
-    monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(runner, "observe_files", lambda *arguments: None)
 
     def invoke(outcome, *arguments):
         trials = []

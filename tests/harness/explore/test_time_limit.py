@@ -28,7 +28,7 @@ def explore(tmp_path, monkeypatch):
     monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
     monkeypatch.setattr(runner, "can_be_measured", lambda plan: False)
     monkeypatch.setattr(explore_real, "_check_clients_after", lambda *arguments: {})
-    monkeypatch.setattr(runner.SystemFileUse, "_watch", lambda *arguments: None)
+    monkeypatch.setattr(runner, "observe_files", lambda *arguments: None)
     monkeypatch.setattr(TimeLimit, "used_seconds", property(lambda _: sum(trial.choice.seconds for trial in trials)))
 
     def invoke(minutes, system=lambda search, trial: VALID, file=description):

@@ -256,6 +256,7 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
         variables=variables,
         interactive=True,
         view=view,
+        shared_view=record.facts.get("shared_view"),
     )
     environment = {**os.environ, **variables}
     return subprocess.run(inside, env=environment, check=False).returncode

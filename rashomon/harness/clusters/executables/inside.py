@@ -32,6 +32,7 @@ keys:
     interactive     whether the program is attached to this process's standard input and terminal
     open_input      whether any other program gets an empty pipe as its standard input, instead of `/dev/null`
     view            if not null, the programs get this private view of all files; see `private_files.py`
+    shared_view     if not null, the pid of a process whose view the programs share
     files           the descriptors that the programs inherit
     daemons         whether the member stays up, after its program has succeeded, until its last process exits
 """
@@ -129,6 +130,10 @@ def isolate(config: Mapping[str, Any]) -> None:
     files = view["changes"] if view else config["temporary"]
     joining = shared_mounts.joining_mounts(Path(files), config["user"]) if files else contextlib.nullcontext(False)
     with joining as has_joined:
+        if config["shared_view"] and not has_joined:
+            with Path(f"/proc/{config['shared_view']}/ns/mnt").open() as mounts:
+                _check(_libc.setns(mounts.fileno(), _CLONE_NEWNS), "cannot enter the private files")
+            private_files.refresh(Path(os.environ.get("HERE", "/")))
         namespaces = _CLONE_NEWNS | _CLONE_NEWPID | _CLONE_NEWUTS | (0 if has_joined else _CLONE_NEWIPC)
         _check(_libc.unshare(namespaces), "cannot create a PID namespace")
         _check(_libc.mount(None, b"/", None, _MS_REC | _MS_PRIVATE, None), "cannot make mounts private")
@@ -192,6 +197,7 @@ def suitable_environment(caller: Mapping[str, str], config: Mapping[str, Any]) -
             del environment[name]
     if config.get("view"):  # the program that `go run` links is not the replica's data
         environment["GOTMPDIR"] = f"{config['view']['work']}/{private_files.SCRATCH}"
+    if config.get("view") or config.get("shared_view"):
         # Without this variable, `mysqld_safe` concludes from the read-only `/` that it is not root.
         environment.setdefault("USER", "root")
     if config["user"]:

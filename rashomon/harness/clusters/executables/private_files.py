@@ -1,4 +1,4 @@
-"""Gives the programs of a start line a private view of the file system, in which no real file can change.
+"""Gives programs a private view of the file system, in which no real file can change.
 
 Everything is first made read-only. Each directory tree then gets an overlay mount, whose upper directory has the same path
 below the directory `changes`. A program that writes `/home/ann/store/data/1` thus writes `CHANGES/home/ann/store/data/1`.
@@ -46,7 +46,7 @@ SCRATCH = "scratch"
 COVERED = "covered"
 """The file in `work` that lists the real directories that have a separate overlay, separated by null bytes."""
 _ROOT = Path("/")
-_MS_BIND, _MS_REC = 0x1000, 0x4000
+_MS_REMOUNT, _MS_BIND, _MS_REC = 0x20, 0x1000, 0x4000
 _MOUNT_SETATTR, _AT_FDCWD, _AT_RECURSIVE, _MOUNT_ATTR_RDONLY = 442, -100, 0x8000, 1
 _OPTIONS = "index=off,xino=off,metacopy=off,volatile"
 """A volatile overlay completes syncs at once. Any other overlay would sync the whole disk whenever its replica is killed."""
@@ -84,6 +84,14 @@ def mount_scratch(view: Mapping[str, Any]) -> None:
     _mount(Path("tmpfs"), scratch, b"tmpfs", 0)
 
 
+def refresh(directory: Path) -> None:
+    """Let a view show the real files that are new in a directory, such as a new build. An overlay caches each lookup."""
+    with suppress(OSError):
+        point = next(filter(os.path.ismount, [directory, *directory.parents]))
+        if not os.statvfs(point).f_flag & os.ST_RDONLY:  # the real file systems are read-only here
+            _mount(point, point, None, _MS_REMOUNT)
+
+
 def can_rename_directories(work: Path) -> bool:
     """Return whether overlays can record the rename of a real directory. `work` is an empty directory next to their changes."""
     try:
@@ -119,7 +127,10 @@ class _Overlays:
 
     def move_changes_to_memory(self) -> None:
         _mount(Path("tmpfs"), self._work, b"tmpfs", 0)
-        self._changes = shutil.copytree(self._changes, self._work / "changes", symlinks=True)
+        copy = shutil.copytree(self._changes, self._work / "changes", symlinks=True)
+        for directory in filter(Path.is_dir, self._changes.rglob("*")):
+            copy_permissions(directory, copy / directory.relative_to(self._changes))
+        self._changes = copy
 
     def mount_all(self) -> None:
         memory = Path("/dev/shm").resolve()

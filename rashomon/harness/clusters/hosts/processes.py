@@ -26,6 +26,7 @@ from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock
 from rashomon.harness.files import size_of_files
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.interception import Interception
+from rashomon.harness.systems.own_errors import PRIVATE_FILE_ERRORS
 from rashomon.harness.systems.system import Place, Programs, System
 from rashomon.secrets.redact import copy_redacted, redact
 
@@ -38,6 +39,8 @@ Enter = Callable[[str, Programs], list[str]]
 
 class Processes(Host):
     """Runs up to 25 replicas as local processes. `enter` is given if each replica has its own network namespace."""
+
+    own_errors = PRIVATE_FILE_ERRORS
 
     def __init__(self, children: Children, enter: Enter | None = None) -> None:
         self._children = children

@@ -40,13 +40,16 @@ from rashomon.harness.clusters.executables import executable_command
 from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.networks.wire_process import WireNetwork, inside_command
+from rashomon.harness.clusters.private_views.views import PrivateViews
 from rashomon.harness.clusters.recording import FinishRecording
 from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.place import Connect, RunClients
+from rashomon.harness.systems.place import Connect, ProgramEnded
 from rashomon.harness.systems.system import HARNESS, Place, Programs, System
 
 NETWORK, FORWARDER = "network", "forwarder"
+_VIEW = "private-files"
+"""The process that keeps the shared view mounted."""
 _ADDRESS = "10.77.0.{}"
 
 
@@ -57,8 +60,8 @@ class Namespaces(ClusterNetwork):
     system knows the ports.
     """
 
-    run_private_clients: RunClients | None = None
-    """Replaces `run_clients` if the clients need private files."""
+    private_project: Path | None = None
+    """The directory of the description, if all programs are to share a private view of this machine's files."""
 
     def __init__(self, replicas: Sequence[str], children: Children, port: int | None = None) -> None:
         self.replicas = tuple(replicas)
@@ -66,6 +69,7 @@ class Namespaces(ClusterNetwork):
         self._port = port
         self._wire: WireNetwork | None = None
         self._namespaces: dict[str, int] = {}
+        self._shared_view: int | None = None
 
     # Life cycle
 
@@ -73,6 +77,24 @@ class Namespaces(ClusterNetwork):
         addresses = self._addresses()
         self._write_names({**addresses, **{alias: addresses[name] for alias, name in self._aliases().items()}})
         self._start_wire(addresses)
+        if self.private_project:
+            self._mount_shared_view(self.private_project)
+
+    def _mount_shared_view(self, project: Path) -> None:
+        directory = self._children.directory
+        view = PrivateViews(directory, project, data_paths=()).new_view(_VIEW)
+        view |= {"hides_sockets": True, "in_memory": True}
+        programs = Programs({_VIEW: ["sh", "-c", f": > {_VIEW}.sock; while sleep 3600; do :; done"]}, {}, directory)
+        holder = self._children.spawn(_VIEW, self.enter(HARNESS, programs, view), {}, is_supervised=True)
+        try:
+            self._children.wait_for_socket(_VIEW)
+        except ProgramEnded as error:
+            raise ClusterError(
+                f"the programs of the description cannot get private files here ({error}), and could change your own: use "
+                "a directory and a machine that allow overlay mounts"
+            ) from error
+        self._children.log_path(_VIEW).unlink()
+        self._shared_view = holder.pid
 
     def _addresses(self) -> dict[str, str]:
         """Return the IP address of each network member: the replicas, `client` and `harness`."""
@@ -122,12 +144,13 @@ class Namespaces(ClusterNetwork):
         self._wire = WireNetwork(process, requests, addresses, self._links())
 
     def close(self) -> None:
+        self._shared_view = None
         if self._wire:
             self._wire.detach()
             self._wire = None
 
     def facts(self) -> dict[str, Any]:
-        return {"namespaces": self._namespaces}
+        return {"namespaces": self._namespaces, "shared_view": self._shared_view}
 
     # Members
 
@@ -158,19 +181,15 @@ class Namespaces(ClusterNetwork):
             temporary=programs.temporary,
             variables=programs.environment,
             view=view,
+            shared_view=self._shared_view,
             daemons=programs.project is not None,
             open_input=programs.has_open_input,
             files=programs.files,
         )
 
     def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
-        return (self.run_private_clients or self.spawn_clients)(member, command, variables)
-
-    def spawn_clients(
-        self, member: str, command: Sequence[str], variables: Mapping[str, str], view: Mapping[str, Any] | None = None
-    ) -> Path:
         programs = Programs({"clients": command}, variables, self._children.directory)
-        self._children.spawn(member, self.enter(member, programs, view), variables, is_supervised=True)
+        self._children.spawn(member, self.enter(member, programs), variables, is_supervised=True)
         return self._children.wait_for_socket(member)
 
     # Links

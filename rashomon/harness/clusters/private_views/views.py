@@ -31,8 +31,6 @@ class PrivateViews(NamedTuple):
     project: Path
     data_paths: Sequence[str]
     """The paths that every view lacks at first, relative to `project`."""
-    has_steps: bool = True
-    """False if the directory `STEPS` belongs to a `setup` script instead, which runs in no view."""
 
     def new_view(self, name: str) -> dict[str, Any]:
         """Return a view whose changes go to the cluster's subdirectory `name`. If that is empty, it first gets the changes
@@ -76,7 +74,7 @@ class PrivateViews(NamedTuple):
 
     def _initialize(self, changes: Path, work: Path) -> None:
         steps = changes.with_name(STEPS)
-        if self.has_steps and steps.exists() and any(steps.iterdir()):
+        if steps.exists() and any(steps.iterdir()):
             _copy_layer(steps, changes)
             return
         # Without root, the kernel cannot copy up a directory that belongs to another user.

@@ -1,7 +1,7 @@
 """Repeats alone the runs whose outcome may be due to the search itself.
 
-The load of other clusters cannot excuse a wrong order of operations, but it can cause a stall, a crash or a failed start. Files
-that clusters share can cause anything. Such a result counts only if it recurs alone, or belongs to a known finding.
+The load of other clusters cannot excuse a wrong order of operations, but it can cause a stall, a crash or a failed start. Such
+a result counts only if it recurs alone, or belongs to a known finding.
 
 One clean repeat dismisses a stall. Any other violation may be a rare race, so its run stays `unknown` until it recurs.
 
@@ -59,7 +59,7 @@ class Confirmations:
             if trial.confirms is not None and not self._state.runs[trial.confirms].doubted:
                 self._state.runs[trial.confirms].set_aside = "postponed"
 
-    def discount(self, trial: Trial, outcome: RunOutcome, may_share_files: bool = False) -> RunOutcome:
+    def discount(self, trial: Trial, outcome: RunOutcome) -> RunOutcome:
         """Return what counts of the outcome of a run next to other clusters."""
         outcome = replace(outcome, is_overloaded=False)  # later runs keep their load
         if (
@@ -73,7 +73,7 @@ class Confirmations:
             return outcome
         doubted: list[Damage] = []
         if outcome.verdict == "violation" and outcome.anomalies:
-            proved = () if may_share_files else outcome.order_anomalies
+            proved = outcome.order_anomalies
             confirmed = [damage for damage in shown if damage.is_confirmed]
             doubted = [damage for damage in new_damage(self._state, trial, confirmed) if damage.anomaly not in proved]
             if not doubted:

@@ -47,9 +47,6 @@ _DIGEST_LENGTH = 16  # the saved search stays small
 _PROGRAM_HEADERS = (b"\x7fELF", b"#!")
 _ALIAS_OF_HERE = "/tmp/rashomon-here"
 """The value that `executables/inside.py` gives `$HERE` if the programs cannot use the real path."""
-_PRIVATE_DIRECTORIES = ("/tmp", "/mnt")
-"""The directories in which `executables/inside.py` keeps new entries private."""
-_JAVA_STATISTICS = "hsperfdata_"  # a private directory in /tmp, even if the machine has it too
 _COMPILED_MODULES = "__pycache__"
 
 
@@ -119,29 +116,12 @@ def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFil
     )
 
 
-def shared_files(used: UsedFiles, here: Path) -> list[Path]:
-    """Return the written files that other clusters can see. The cluster's own directories must have been removed."""
-    shared = []
-    for path in _lasting_paths(used.written, here):
-        is_private = path.parent.name.startswith(_JAVA_STATISTICS) or (
-            str(path.parent) in _PRIVATE_DIRECTORIES and not os.path.lexists(path)
-        )
-        if os.path.lexists(path.parent) and not is_private:
-            shared.append(path)
-    return sorted(shared)
-
-
 def _real_files(paths: set[Path], here: Path) -> Iterator[Path]:
-    """Yield the files that exist outside the cluster, which has been removed."""
-    return filter(os.path.isfile, _lasting_paths(paths, here))
-
-
-def _lasting_paths(paths: set[Path], here: Path) -> Iterator[Path]:
-    """Yield the paths under the names that they have outside the cluster, except those of the kernel and of caches."""
+    """Yield the files that exist outside the cluster, which has been removed, except those of the kernel and of caches."""
     for seen in paths:
         path = here / seen.relative_to(_ALIAS_OF_HERE) if seen.is_relative_to(_ALIAS_OF_HERE) else seen
         is_volatile = any(map(path.is_relative_to, KERNEL_DIRECTORIES)) or path.parent.name == _COMPILED_MODULES
-        if not is_volatile:
+        if not is_volatile and os.path.isfile(path):  # noqa: PTH113 (it never raises)
             yield path
 
 

@@ -20,6 +20,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import periodically
 from rashomon.harness.checkers.limits import usable_cores
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.clusters.tracing.used_files import why_no_tracing
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.budget import ExplorationBudget
@@ -27,9 +28,14 @@ from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
 from rashomon.harness.explore.real.display import SearchDisplay
 from rashomon.harness.explore.real.execution import RunRequest, execute
-from rashomon.harness.explore.real.file_use import SystemFileUse
 from rashomon.harness.explore.real.findings import known_damage
 from rashomon.harness.explore.real.first_measurement import can_be_measured, measure
+from rashomon.harness.explore.real.loaded_files import (
+    OBSERVED_SECONDS,
+    directory_to_observe,
+    observe_files,
+    select_loaded_files,
+)
 from rashomon.harness.explore.real.machines import ClusterMachines, LocalMachine, RemoteMachines
 from rashomon.harness.explore.real.outcomes import after_announcement, crash_in_value_test, discount_own_clients
 from rashomon.harness.explore.real.pattern_search import with_verdict
@@ -94,19 +100,14 @@ class SearchRunner:
         self._failures = 0
         self._has_timed_runs = False
         self._interrupted: list[Trial] = []
-        self._files = SystemFileUse(
-            self.display,
-            self.search,
-            self.results,
-            self.interrupt,
-            is_trusted=self.jobs is not None,
-            cluster=self.preliminary,
-        )
+        self._watched_subjects: set[int] = set()
+        self._prepared_subjects: set[int] = set()
+        """The systems whose runs the machines may execute."""
         self._capacity = Capacity(self.jobs or _MAX_CLUSTERS_PER_CORE * usable_cores())
         self._workers = WorkerProcesses()
-        self._machines: ClusterMachines = LocalMachine(self._workers, self._capacity, self._files)
+        self._machines: ClusterMachines = LocalMachine(self._workers, self._capacity, self.search)
         if self.remote:
-            self._machines = RemoteMachines(self.remote, self._files)
+            self._machines = RemoteMachines(self.remote, self.search)
         self._worker_error: Exception | None = None
         self._lock = threading.Lock()  # guards the search and the display
         self._cancel_checks = threading.Event()
@@ -130,13 +131,11 @@ class SearchRunner:
                 self._measure_systems()
                 self._play_scenes()
             while trial := self._next_trial([]):
-                if self.preliminary.was_slow_to_start and self._capacity.limit > 1:
-                    self._files.allows_other_clusters(trial)
-                self._files.note_loaded_files(trial)
+                self._note_loaded_files(trial)
                 self.preliminary.close()
                 self._machines.prepare(trial, Caller(self.display.notice, self.interrupt, cancel_checks=self.interrupt))
-                is_shared = self._wants_other_clusters(trial) and self._files.allows_other_clusters(trial)
-                if is_shared:
+                self._prepared_subjects.add(trial.subject)
+                if self._wants_other_clusters(trial):
                     self._run_together()
                 else:
                     self._run_alone(trial)
@@ -177,10 +176,28 @@ class SearchRunner:
     def _play_scenes(self) -> None:
         for trial in scene_trials(self.search, self.budget):
             if not self.interrupt.is_set() and self.search.needed_seconds(trial) <= self._seconds_left:
-                self._files.note_loaded_files(trial)
+                self._note_loaded_files(trial)
                 self.preliminary.close()
                 self._run_alone(trial)
                 self._scene_runs += 1
+
+    def _note_loaded_files(self, trial: Trial) -> None:
+        """Store which files the system of a run loads, unless the search knows that. If the watched run fails, the next
+        invocation tries again.
+        """
+        loaded = self.search.state.loaded_files
+        here = directory_to_observe(self.search.subjects[trial.subject])
+        if here is None or trial.subject in loaded or trial.subject in self._watched_subjects:
+            return
+        self._watched_subjects.add(trial.subject)
+        if problem := why_no_tracing():
+            self.display.remark(f"A change of the programs may go unnoticed: {problem}")
+            return
+        plan = self.search.plans[trial.subject]
+        with self.display.progress(trial, OBSERVED_SECONDS) as progress:
+            used = observe_files(plan, trial.choice, self.preliminary, progress, self.interrupt)
+        if used:
+            loaded[trial.subject] = select_loaded_files(used, here, self.results)
 
     def _fits_preliminary(self, trial: Trial) -> bool:
         if trial.purpose not in ("first try", "values"):
@@ -258,7 +275,10 @@ class SearchRunner:
         """Return whether further runs could overlap with a run. The first run measures the undisturbed system."""
         has_more_runs = self._new_runs + 1 < (self.budget.runs or math.inf)
         is_first = self._new_runs == self._scene_runs
-        return trial.may_share_machine and self._capacity.limit > 1 and not is_first and has_more_runs
+        return self._may_overlap(trial) and self._capacity.limit > 1 and not is_first and has_more_runs
+
+    def _may_overlap(self, trial: Trial) -> bool:
+        return trial.may_share_machine and self.search.subjects[trial.subject].has_movable_clusters
 
     def _run_alone(self, trial: Trial) -> None:
         self.display.title(trial)
@@ -284,7 +304,7 @@ class SearchRunner:
             while running or may_start:
                 if may_start and self._machines.has_room(len(running)):
                     trial = self._next_trial([*running.values()])
-                    if trial and trial.may_share_machine and self._files.is_separate.get(trial.subject):
+                    if trial and self._may_overlap(trial) and trial.subject in self._prepared_subjects:
                         self._capacity.add_cluster()
                         running[pool.submit(copy_context().run, self._execute, trial, False)] = trial
                         overlapping.update(running if len(running) > 1 or self._machines.has_unknown_load else ())
@@ -315,7 +335,7 @@ class SearchRunner:
             return
         with self._lock:
             if has_overlapped:
-                outcome = self.search.confirmations.discount(trial, outcome, self._files.may_share_files(trial))
+                outcome = self.search.confirmations.discount(trial, outcome)
             self.display.title(trial)
             self._finish(trial, outcome)
 

@@ -22,13 +22,10 @@ from typing import Any, NamedTuple
 
 CLIENT_IMAGE = "RASHOMON_CLIENT_IMAGE"
 """The variable with the JSON of the image that has the program: its `root`, `directory` and `environment`."""
-SHARED_DIRECTORY = "RASHOMON_SHARED_DIRECTORY"
-"""The variable with a directory that the replicas can change, while the programs see it through an overlay."""
 LOCALHOST = "127.0.0.1"
 _CLONE_NEWNS = 0x00020000
 _CLONE_NEWNET = 0x40000000
 _MS_BIND_RECURSIVELY = 0x5000
-_MS_REMOUNT = 0x20
 _SIOCSIFFLAGS = 0x8914
 _IFF_UP = 0x1
 _CHUNK_BYTES = 2**16
@@ -79,16 +76,6 @@ def launcher_for(directory: str, relay: Relay | None) -> Launcher:
         if relay not in _launchers:
             _launchers[relay] = Launcher(directory, relay)
         return _launchers[relay]
-
-
-def refresh_shared_directory() -> None:
-    """Let programs see the files that replicas have created or replaced, such as a token. An overlay caches each lookup."""
-    if SHARED_DIRECTORY in os.environ:
-        directory = Path(os.environ[SHARED_DIRECTORY])
-        with suppress(OSError):
-            mount = next(filter(os.path.ismount, [directory, *directory.parents]))
-            if not os.statvfs(mount).f_flag & os.ST_RDONLY:  # the real file systems are read-only here
-                _call("mount", "refresh the files", None, bytes(mount), None, _MS_REMOUNT, None)
 
 
 def _home_without_files(directory: Path) -> str:

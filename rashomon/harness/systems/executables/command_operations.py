@@ -76,7 +76,6 @@ class CommandOperations(http_operations.DescribedOperations):
             self._relay = command_launcher.Relay(tuple({default_port, port}), self._server)
         if not self.options["chooses_server"]:
             self._check_port()
-        command_launcher.refresh_shared_directory()
 
     def close(self) -> None:
         """Leave the session to the next client of this replica, unless a late response could reach that client."""

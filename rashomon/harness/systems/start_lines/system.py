@@ -14,7 +14,7 @@ from pathlib import Path
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.harness.systems.own_errors import PRIVATE_FILE_ERRORS
+from rashomon.harness.systems.own_errors import hint_for_private_files
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.replica_kinds import ReplicaKind
 from rashomon.harness.systems.start_lines.commands import commands_of
@@ -29,7 +29,6 @@ _USER_ERROR = re.compile(r"\b(run|running) (\w+ )?as root\b|\broot\W? (user|priv
 class StartLinesSystem(ExternalSystem):
     """The base class of systems whose replicas are start lines."""
 
-    has_private_files = True
     membership_requirements = "a description with `run` instead of `start`"
 
     @property
@@ -124,9 +123,8 @@ def hint_for_failed_line(project: Path, exit_code: int | None, output: str) -> s
     """Return advice to append to the error message for a line that has failed, or an empty string."""
     if exit_code == _NOT_FOUND:
         return f"; build or install the program first. The lines run in {project}"
-    for pattern, explanation in PRIVATE_FILE_ERRORS:
-        if pattern.search(output):
-            return f"; {explanation}"
+    if hint := hint_for_private_files(output):
+        return hint
     if re.search(os.strerror(errno.EADDRINUSE), output, re.IGNORECASE):
         return "; the lines share `localhost`, so give each replica its own ports"
     if os.geteuid() != 0 and _USER_ERROR.search(output):

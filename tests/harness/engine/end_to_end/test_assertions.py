@@ -36,6 +36,7 @@ def test_the_outcome_is_stored(tmp_path, script, verdict, code, shown):
     assert shown in " ".join(again.output.split())
 
 
+@pytest.mark.usefixtures("real_files")
 def test_an_interrupt_ends_an_assertion_that_hangs(tmp_path):
     scripts, interrupt = (
         {"assertions": {"slow": {"run": "touch $HERE/began; sleep 600", "output": ""}}},

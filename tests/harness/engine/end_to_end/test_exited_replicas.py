@@ -103,6 +103,7 @@ def test_a_replica_that_exits_at_its_first_start_is_not_restarted(tmp_path: Path
             cluster.begin_run("run", seed=1)
 
 
+@pytest.mark.usefixtures("real_files")
 def test_a_replica_that_exits_while_the_first_run_begins_is_not_restarted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
+import tty
 from itertools import takewhile
 
 import pytest
@@ -13,11 +15,21 @@ from tests.support.trial import Trial, ended
 from tests.support.wired import require_networks, require_strace
 
 
-def trial_with_store(directory, first_start):
-    """Describe a store that adds a line to `clusters` whenever it starts without data."""
+@pytest.fixture
+def terminal():
+    """Return both ends of a terminal. Unlike a file, a device is not private to a cluster."""
+    ours, theirs = os.openpty()
+    tty.setraw(theirs)
+    yield ours, theirs
+    os.close(ours)
+    os.close(theirs)
+
+
+def trial_with_store(directory, first_start, terminal):
+    """Describe a store that prints a line on the terminal whenever it starts without data."""
     require_networks()
     require_strace()
-    script = f"[ -e started ] || {{ touch started; echo >> $HERE/clusters; {first_start}; }}\n"
+    script = f"[ -e started ] || {{ touch started; echo > {os.ttyname(terminal[1])}; {first_start}; }}\n"
     script += f"exec {sys.executable} -IS {STORE}"
     trial = Trial(directory)
     trial.place = trial.folder
@@ -29,36 +41,38 @@ def trial_with_store(directory, first_start):
     return trial
 
 
-def clusters_of(trial):
-    return len((trial.folder / "clusters").read_text())
+def clusters_of(terminal):
+    return len(os.read(terminal[0], 100))
 
 
 @pytest.mark.slow
-def test_the_cluster_of_the_check_also_shows_which_files_are_loaded(tmp_path):
-    trial = trial_with_store(tmp_path, "true")
+def test_the_cluster_of_the_check_also_shows_which_files_are_loaded(tmp_path, terminal):
+    trial = trial_with_store(tmp_path, "true", terminal)
     code, output = trial.run("explore", "plan.yaml", "--runs", "1")
     assert code == 0, output
-    assert clusters_of(trial) == 2
+    assert clusters_of(terminal) == 2
     state = json.loads(next(trial.results.rglob("explore-real.json")).read_text())
     assert str(STORE) in state["loaded_files"]["0"]["digests"]
 
 
 @pytest.mark.long
-def test_the_values_of_a_slow_store_are_tested_on_that_cluster_too(tmp_path):
-    trial = trial_with_store(tmp_path, "sleep 5")
+def test_the_values_of_a_slow_store_are_tested_on_that_cluster_too(tmp_path, terminal):
+    trial = trial_with_store(tmp_path, "sleep 5", terminal)
     (trial.folder / "plan.yaml").write_text(json.dumps({"systems": "store.yaml", "replicas": 1}))
     with ended(trial.begin("explore", "plan.yaml", "--jobs", "1")) as process:
         output = "".join(takewhile(lambda line: not line.startswith("run 1 "), process.stdout))
         process.terminate()
         process.communicate()
     assert "accepted: " in output
-    assert clusters_of(trial) <= 2  # that of the first run may have begun to start
+    assert clusters_of(terminal) <= 2  # that of the first run may have begun to start
 
 
 @pytest.mark.long
-def test_a_store_that_does_not_start_under_strace_is_checked_without_it(tmp_path):
+def test_a_store_that_does_not_start_under_strace_is_checked_without_it(tmp_path, terminal):
     trial = trial_with_store(
-        tmp_path, "grep -q 'TracerPid:.0$' /proc/self/status && ! grep -q 'Seccomp:.2' /proc/self/status || exit 1"
+        tmp_path,
+        "grep -q 'TracerPid:.0$' /proc/self/status && ! grep -q 'Seccomp:.2' /proc/self/status || exit 1",
+        terminal,
     )
     code, output = trial.run("explore", "plan.yaml", "--runs", "1")
     assert code == 0, output

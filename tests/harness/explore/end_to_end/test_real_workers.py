@@ -157,16 +157,6 @@ def test_a_later_worker_with_another_program_executes_no_run(trial, machines):
     assert len(results(trial)) == 1
 
 
-def test_replicas_that_write_outside_their_directories_are_rejected(trial):
-    describe(trial, "touch $HERE/shared")
-    with DaskMachines() as machines:
-        machines.start_scheduler(trial)
-        machines.add_worker()
-        code, output = trial.run(*ON_DASK)
-    assert code == 3, output
-    assert f"a replica wrote {trial.folder}/shared outside its directory" in output
-
-
 def test_a_running_cluster_is_rejected(trial, machines):
     (trial.folder / "plan.yaml").write_text("systems: sqlite:///test.db")
     code, output = trial.run(*ON_DASK)

@@ -44,6 +44,7 @@ def describe(directory: Path, client: str = CLIENT, **keys: object) -> str:
     return str(directory / "files.yaml")
 
 
+@pytest.mark.usefixtures("real_files")
 def test_a_replica_is_ready_after_prepare_which_runs_again_only_after_a_wipe(tmp_path: Path) -> None:
     def prepared() -> list[str]:
         return sorted((tmp_path / "prepared").read_text().splitlines())

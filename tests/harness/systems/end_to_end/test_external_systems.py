@@ -427,7 +427,7 @@ def test_logs_can_be_read_during_a_start_and_after_it_has_failed(
     description = trial.folder / "dictionary.yaml"
     description.write_text(
         f"run: |\n  echo password $STORE_PASSWORD; echo 'error: no disk at /x'; {BANNER}\n"
-        f"  while [ ! -e {trial.folder}/enough ]; do sleep 0.1; done; exit 1\nready_seconds: 600\n{HTTP}"
+        f"  while [ ! -e enough ]; do sleep 0.1; done; exit 1\nready_seconds: 600\n{HTTP}"
     )
     (trial.folder / "campaign.yaml").write_text("{systems: dictionary.yaml, replicas: 1, workloads: register}")
     monkeypatch.setenv("STORE_PASSWORD", "very-secret")
@@ -438,7 +438,7 @@ def test_logs_can_be_read_during_a_start_and_after_it_has_failed(
         monkeypatch.delenv("STORE_PASSWORD")  # as in another terminal
         wait_for(lambda: "Please check" in trial.run("logs", "n1")[1], 100)
         assert trial.run("logs", "n1")[1].startswith("password ***\n")
-        (trial.folder / "enough").touch()
+        (next(filter(Path.is_dir, trial.state.rglob("n1"))) / "enough").touch()
         output, _ = process.communicate(timeout=100)
     assert process.returncode == 4
     words = " ".join(output.split())

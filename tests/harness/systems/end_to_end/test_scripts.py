@@ -47,6 +47,7 @@ def execute(directory, scripts=None, fault=None, interrupt=None, observe=None, *
         return run(case, directory / "run", NoProgress(), interrupt or threading.Event(), observe=observe)
 
 
+@pytest.mark.usefixtures("real_files")
 def test_the_scripts_run_in_order_and_a_valid_run_keeps_no_data(tmp_path):
     scripts = {
         "setup": "echo setup > name",
@@ -95,6 +96,7 @@ def test_a_script_without_effect_proves_nothing(tmp_path):
     assert (result.verdict, result.faults.ineffective) == ("unknown", 1)
 
 
+@pytest.mark.usefixtures("real_files")
 def test_an_interruption_ends_a_hanging_script_and_heals_its_fault(tmp_path):
     interrupt, fault = threading.Event(), {"inject": "touch $HERE/broken; sleep 600", "heal": "rm $HERE/broken"}
     require_networks()
