@@ -72,8 +72,8 @@ def replay_command(
 ) -> None:
     """Repeat the run in the directory RUN, with the same fault schedule and the same operations for each client.
 
-    A simulated run repeats byte for byte. If an earlier version of Rashomon recorded it, the replay counts as the same
-    if the clients observed the same results. Real clusters are not deterministic: messages may arrive in a different
+    A simulated run repeats byte for byte. It needs the release of Rashomon that recorded it, unless it is a scenario,
+    such as a shrunk run. Real clusters are not deterministic: messages may arrive in a different
     order, and the verdict may differ. The same holds for a program that runs in real time.
 
     If a program has changed since the run, the replay uses the current version, and compares only the verdicts. Use this

@@ -225,28 +225,6 @@ def _hides(stronger: Condition, weaker: Condition) -> bool:
     return covers_streams and (is_alike or stronger.mode in BLOCKING_MODES)
 
 
-def strongest_condition(conditions: Iterable[Condition]) -> Condition:
-    """Combine link conditions as older runs did: the strongest mode replaces all other modes, in both directions.
-
-    Conditions with the same mode are merged, using the longest latency and the lowest rate. If they affect different
-    streams, the result affects both streams.
-    """
-    result = CLEAR
-    for condition in conditions:
-        if _STRENGTH[condition.mode] > _STRENGTH[result.mode]:
-            result = condition
-        elif condition.mode is result.mode:
-            result = replace(
-                condition,
-                streams=_combine_streams([condition.affected_streams, result.affected_streams]),
-                latency_ms=max(condition.latency_ms, result.latency_ms),
-                rate_bytes_per_second=min(condition.rate_bytes_per_second, result.rate_bytes_per_second),
-                share=max(condition.share, result.share),
-                resets_any_data=condition.resets_any_data or result.resets_any_data,
-            )
-    return result
-
-
 def combine_disk_states(states: Iterable[DiskState]) -> DiskState:
     """Combine states by taking the maximum of each field. For example, a disk is full if any claim says that it is full."""
     all_states = [HEALTHY_DISK, *states]
@@ -257,15 +235,15 @@ def combine_packet_faults(claims: Iterable[PacketFaults]) -> PacketFaults:
     """Combine packet faults by taking the largest fractions in each direction."""
     all_claims = list(claims)
     if len({claim.streams for claim in all_claims}) < 2:
-        return largest_packet_faults(all_claims)
+        return _largest_packet_faults(all_claims)
     requests, responses = (
-        largest_packet_faults(replace(claim.in_stream(stream), streams="both") for claim in all_claims)
+        _largest_packet_faults(replace(claim.in_stream(stream), streams="both") for claim in all_claims)
         for stream in STREAMS
     )
     return requests if requests == responses else replace(requests, streams="requests", opposite=responses)
 
 
-def largest_packet_faults(claims: Iterable[PacketFaults]) -> PacketFaults:
+def _largest_packet_faults(claims: Iterable[PacketFaults]) -> PacketFaults:
     """Combine packet faults by taking the largest fractions, in every stream that one of the claims affects."""
     all_claims = list(claims) or [NO_PACKET_FAULTS]
     return PacketFaults(

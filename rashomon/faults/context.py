@@ -16,8 +16,6 @@ from rashomon.faults.claims import (
     combine_packet_faults,
     combine_replica_claims,
     combine_skews,
-    largest_packet_faults,
-    strongest_condition,
 )
 from rashomon.faults.cluster import (
     CLEAR,
@@ -78,8 +76,6 @@ class FaultContext:
     """The states of the replicas that a random choice of targets passes over. Pass them to `choose_targets`."""
     follows_data: bool = False
     """Whether faults between replicas also affect the data in responses. See `rashomon.faults.directions`."""
-    combines_link_faults: bool = field(default=True, kw_only=True)
-    """Whether overlapping faults on a link all act. In older runs, only the strongest fault does."""
     written_values: Callable[[], Mapping[int, str]] = field(default=dict, kw_only=True)
     """Returns the recognizable part of each recently written value, by the index of its write in the history."""
 
@@ -90,8 +86,6 @@ class FaultContext:
         lock_holders: LockHolders | None = None,
         avoided_states: tuple[str, ...] = STOPPED_STATES,
         follows_data: bool = False,
-        *,
-        combines_link_faults: bool = True,
     ) -> Self:
         """Create a context for the cluster, in which no fault is active yet."""
         clock_setter = ClockSetter(cluster)
@@ -105,12 +99,10 @@ class FaultContext:
             for replica, disk in disks.items():
                 cluster.set_disk(replica, disk)
 
-        combine_links = combine_conditions if combines_link_faults else strongest_condition
-        combine_packets = combine_packet_faults if combines_link_faults else largest_packet_faults
         return cls(
             cluster,
-            links=Claims(combine_links, ChangeFilter(cluster.network.apply, CLEAR).apply),
-            packets=Claims(combine_packets, ChangeFilter(cluster.set_packet_faults, NO_PACKET_FAULTS).apply),
+            links=Claims(combine_conditions, ChangeFilter(cluster.network.apply, CLEAR).apply),
+            packets=Claims(combine_packet_faults, ChangeFilter(cluster.set_packet_faults, NO_PACKET_FAULTS).apply),
             disks=Claims(combine_disk_states, ChangeFilter(set_disks, HEALTHY_DISK).apply),
             replicas=Claims(combine_replica_claims, ReplicaController(cluster, on_start=skew_again).apply),
             clocks=clocks,
@@ -119,7 +111,6 @@ class FaultContext:
             lock_holders=lock_holders,
             avoided_states=avoided_states,
             follows_data=follows_data,
-            combines_link_faults=combines_link_faults,
         )
 
     def close(self) -> list[str]:

@@ -142,7 +142,7 @@ class MessageFault(Fault):
             if share is None:
                 measurements.skipped.append(f"no test message arrived over {link}")
                 continue
-            is_shared = context.combines_link_faults and before.claimants > {injection.number}
+            is_shared = before.claimants > {injection.number}
             if is_shared and self.kind != "lost" and not as_expected(share, limit):
                 measurements.skipped.append(f"another fault may have affected the test messages on {link} first")
                 continue
@@ -152,14 +152,11 @@ class MessageFault(Fault):
 
     def _obstacle(self, context: FaultContext, injection: Injection, link: Link) -> str | None:
         """Return the reason why the test messages on a link would measure another fault, or None."""
-        claims = context.packets.claims_on(link)
-        own_share = 0.0
-        if context.combines_link_faults:
-            stream = context.packets.state(link).probed_stream
-            claims = {number: faults.in_stream(stream) for number, faults in claims.items()}
-            own_share = getattr(claims.get(injection.number, NO_PACKET_FAULTS), self.kind)
-            if injection.number in claims and not own_share:
-                return f"another fault affects the opposite direction of {link}"
+        stream = context.packets.state(link).probed_stream
+        claims = {number: faults.in_stream(stream) for number, faults in context.packets.claims_on(link).items()}
+        own_share = getattr(claims.get(injection.number, NO_PACKET_FAULTS), self.kind)
+        if injection.number in claims and not own_share:
+            return f"another fault affects the opposite direction of {link}"
         claims.pop(injection.number, None)
         if any(getattr(faults, self.kind) > own_share for faults in claims.values()):
             return f"another fault also causes {self.noun} to be {self.effect} on {link}"

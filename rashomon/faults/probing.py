@@ -191,8 +191,6 @@ def measure_healed_links(context: FaultContext, injection: Injection) -> Measure
 
 def _allow_for_other_faults(context: FaultContext, link: Link, injection: int, expected: ExpectedPing) -> ExpectedPing:
     """Return an expectation that waits for the delays of other faults, and knows the outcomes that they cause at random."""
-    if not context.combines_link_faults:
-        return expected
     claims = context.links.claims_on(link)
     outcomes: set[str] = set()
     if injection in claims and len(claims) > 1:
@@ -251,8 +249,6 @@ class _LinkObstacles:
 
     def _competing_condition(self, link: Link) -> Condition:
         """Return the condition that results from the other faults, except for the faults that this fault dominates."""
-        if not self._context.combines_link_faults:
-            return self._context.links.state(link, without=self._injection)
         claims = self._context.links.claims_on(link)
         own = claims.pop(self._injection, CLEAR)
         return combine_conditions(other for other in claims.values() if not dominates(own, other))

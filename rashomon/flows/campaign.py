@@ -50,7 +50,6 @@ class FlowRules(WorkloadRules):
                 "duration_seconds": case.duration_seconds if is_duration_stated else _DURATION_SECONDS,
                 "minimum_operations": 0,
                 "patient_final_reads": False,
-                "verifies_recovery": False,
             }
         )
 

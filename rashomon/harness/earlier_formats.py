@@ -1,7 +1,8 @@
 """Translates the files of run directories from their earlier formats.
 
 Format 2 of `run.yaml` renamed keys and values, also in `results.json` and the history. Keys that were added later need no
-translation, because their defaults match the behavior of format 1.
+translation, because their defaults match the behavior of format 1. Format 3 dropped the switches with which `replay`
+repeated the runs of earlier releases exactly.
 
 Format 1 of `results.json` had a field for each count behind `held`, and a rule `leader hit`. It also names four other rules
 that are now zeros. Their names need no translation, because the counts have kept them. Some facts of its findings are only in
@@ -67,6 +68,22 @@ _VALUES = {
 ADDED_KEYS = frozenset({"stated", "allowed", "old_copies", "uneven_ms", "until_violation", "code"})
 """The keys of `run.yaml` that were added after format 1, and that old runs may therefore lack."""
 
+_FORMER_SWITCHES = frozenset(
+    {
+        "aims_reads",
+        "avoids_stopped_replicas",
+        "combines_link_faults",
+        "distinctive_values",
+        "doubts_empty_deletes",
+        "faults_follow_data",
+        "probe_resends",
+        "recognizes_refusals",
+        "server_emulation",
+        "verifies_recovery",
+    }
+)
+"""The keys that format 3 has dropped. The behavior that they selected now follows from the other keys."""
+
 _COUNT_BY_FIELD = {
     "faults": counts.FAULTS,
     "writes": counts.WRITES,
@@ -85,13 +102,24 @@ HELD_WITHOUT_EVIDENCE = "recorded by version 0.4.0, whose rules were weaker"
 """Stands for the evidence of a `held` that was stored without any."""
 
 
-def translate_spec(data: Any, path: str = "") -> Any:
-    """Translate the parsed content of a `run.yaml` from format 1 to the current format."""
+def translate_spec(data: dict[str, Any], format: int) -> dict[str, Any]:
+    """Translate the parsed content of a `run.yaml` from an earlier format to the current format."""
+    renamed = _rename(data) if format == 1 else data
+    return {key: value for key, value in renamed.items() if key not in _FORMER_SWITCHES}
+
+
+def predates_recovery_evidence(data: dict[str, Any], format: int) -> bool:
+    """Return whether the run with this `run.yaml` has recorded no evidence of its recovery, so that none can be required."""
+    return format < 3 and not data.get("verifies_recovery")
+
+
+def _rename(data: Any, path: str = "") -> Any:
+    """Replace the keys and values that format 2 has renamed."""
     if isinstance(data, dict):
         paths = {key: f"{path}.{key}" if path else key for key in data}
-        return {_KEYS.get(paths[key], key): translate_spec(value, paths[key]) for key, value in data.items()}
+        return {_KEYS.get(paths[key], key): _rename(value, paths[key]) for key, value in data.items()}
     if isinstance(data, list):
-        return [translate_spec(item, f"{path}.*") for item in data]
+        return [_rename(item, f"{path}.*") for item in data]
     return _VALUES.get(path, {}).get(data, data) if isinstance(data, str) else data
 
 
@@ -110,7 +138,7 @@ def translate_results(stored: dict[str, Any]) -> dict[str, Any]:
         return stored
     if "cell" in stored:  # the run has format 1 too
         with suppress(*_DAMAGED):
-            stored = translate_spec(stored)
+            stored = _rename(stored)
     translated = dict(stored)
     for part in ("system", "workload"):
         with suppress(*_DAMAGED):

@@ -38,9 +38,4 @@ rule for rolling back a file are shared, and wait through `faults/timing.py`, wh
 therefore has one meaning in both kinds of time, so real time can confirm a finding. A crash or a stall needs that
 confirmation, because an inexact system call could cause either. The outcome is an event of the history, so a later
 `check` gives the same verdict.
-
-**The emulation of servers has a version.** Threads are preempted after a number of stops, so removing a stop changes a
-run. A stored run is replayed with the paths, stops and polls of its `server_emulation`. The scripts in
-`harness/systems/executables/` run under the tracer too, so even loading another file there changes the replay of stored
-runs.
 """

@@ -1,11 +1,10 @@
-"""The current code replays exactly what the last release records in virtual time.
+"""The current code checks and reports what the last release records in virtual time.
 
 Such runs depend on the machine's libraries, so they cannot be archived like those of `test_stored_runs.py`.
 """
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 import sys
@@ -46,19 +45,14 @@ def python(source: Path, project: Path, *arguments: str) -> str:
     return done.stdout
 
 
-def client_events(results: Path) -> list[dict[str, object]]:
-    events = map(json.loads, (results / "latest/history.jsonl").read_text().splitlines())
-    return [event for event in events if isinstance(event.get("process"), int)]
-
-
 @pytest.mark.every_commit(all_cases=True)
 @pytest.mark.parametrize("subject", KEYS_BY_SUBJECT)
-def test_a_run_of_the_last_release_is_replayed_exactly(subject: str, release: Path, tmp_path: Path) -> None:
+def test_a_run_of_the_last_release_is_checked_and_reported(subject: str, release: Path, tmp_path: Path) -> None:
     if subject != "protocol" and (reason := unavailable_reason()):
         pytest.skip(f"needs a machine with virtual time: {reason}")
     write_campaign(tmp_path, subject, **RUN)
     python(release, tmp_path, "-m", "rashomon", "run", "campaign.yaml")
-    python(REPOSITORY, tmp_path, "-m", "rashomon", "replay", "results/latest", "--trust", "--results", "replayed")
-    recorded = client_events(tmp_path / "results")
-    assert len(recorded) > 100
-    assert client_events(tmp_path / "replayed") == recorded
+    assert "valid" in python(REPOSITORY, tmp_path, "-m", "rashomon", "check", "results/latest")
+    (report := tmp_path / "results/latest/report.html").unlink()
+    python(REPOSITORY, tmp_path, "-m", "rashomon", "report", "results/latest")
+    assert "No violation found" in report.read_text()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -27,6 +28,7 @@ WITHOUT_RECORDINGS = ("format-1.tar.xz", "0.1.0.tar.xz", "0.2.0.tar.xz")
 class StoredRun:
     archive: Path
     directory: Path
+    release: str
     verdict: str
     is_simulated: bool
     is_replayable: bool
@@ -43,10 +45,14 @@ def runs_in(archive: Path) -> list[StoredRun]:
         spec = yaml.safe_load(content_by_path[directory / "run.yaml"])
         results = json.loads(content_by_path[directory / "results.json"])
         is_simulated = spec["cluster"] == "simulated"
-        is_replayable = "format" in spec or bool(spec.get("script"))  # `script` is the scenario of format 1
+        is_scenario = bool(spec.get("scenario") or spec.get("script"))  # `script` is the scenario of format 1
+        release = results["versions"]["rashomon"]
+        is_replayable = is_scenario or not is_simulated or release == version("rashomon")
         system_files = [content for path, content in content_by_path.items() if path.parent == directory / "system"]
         is_recording = any(b" recording: " in content for content in system_files)
-        runs.append(StoredRun(archive, directory, results["verdict"], is_simulated, is_replayable, is_recording))
+        runs.append(
+            StoredRun(archive, directory, release, results["verdict"], is_simulated, is_replayable, is_recording)
+        )
     assert runs, f"{archive} has no runs"
     if archive.name not in WITHOUT_RECORDINGS:
         verdicts = {run.verdict for run in runs if run.is_recording}
@@ -92,7 +98,7 @@ def test_the_report_shows_the_stored_verdict(run):
 
 @pytest.mark.every_commit(all_cases=True)
 @pytest.mark.parametrize("run", [run for run in REPLAYABLE if run.is_simulated], ids=str)
-def test_a_simulation_is_replayed_exactly(run):
+def test_a_simulated_scenario_is_replayed_with_its_verdict(run):
     assert replayed_verdict(run) == run.verdict
 
 
@@ -104,5 +110,5 @@ def test_a_run_on_real_processes_is_repeated(run):
 
 @pytest.mark.every_commit
 @pytest.mark.parametrize("run", [run for run in RUNS if not run.is_replayable], ids=str)
-def test_a_randomized_run_of_format_1_is_not_replayed(run):
-    assert "run its campaign again" in invoke("replay", run, exit_code=3)
+def test_the_replay_of_another_simulated_run_names_its_release(run):
+    assert f"Rashomon {run.release} recorded" in " ".join(invoke("replay", run, exit_code=3).split())

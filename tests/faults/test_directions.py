@@ -18,6 +18,7 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.fault_catalog import make_fault
+from rashomon.harness.systems.by_name import system_of
 from tests.faults.test_services import Project
 from tests.harness.clusters.test_wire import ADDRESSES, BACK, THERE, WIRE, network
 from tests.support.fake_cluster import FakeCluster
@@ -208,7 +209,7 @@ def test_a_service_as_the_target_is_delayed_in_both_directions():
     assert {condition.streams for condition in cluster.network.impaired_links().values()} == {"both"}
 
 
-def test_an_older_run_affects_the_connections_that_one_side_opened():
+def test_a_fault_that_does_not_follow_data_affects_the_connections_that_one_side_opened():
     cluster = FakeCluster(2)
     inject(cluster, *ONE_DIRECTION["outgoing"], follows_data=False)
     assert cluster.network.impaired_links() == {THERE: Condition(Mode.DROP)}
@@ -221,6 +222,6 @@ def test_packet_faults_in_opposite_directions_add_up():
     assert cluster.packet_faults[THERE] == cluster.packet_faults[BACK] == PacketFaults(lost=1.0)
 
 
-def test_new_runs_follow_the_data_unless_every_message_is_a_request(tmp_path):
+def test_runs_follow_the_data_unless_every_message_is_a_request(tmp_path):
     (tmp_path / "trial.yaml").write_text("systems: [redis, raft]")
-    assert [case.faults_follow_data for case in load_campaign(tmp_path / "trial.yaml")] == [True, False]
+    assert [system_of(case).sends_data_in_responses for case in load_campaign(tmp_path / "trial.yaml")] == [True, False]

@@ -178,7 +178,7 @@ def simulated_effects(fault: str, options: Options, caplog: pytest.LogCaptureFix
         return None
     if caplog.records:
         return None
-    result = simulate(case.model_copy(update={"verifies_recovery": False, "patient_final_reads": False}))
+    result = simulate(case.model_copy(update={"patient_final_reads": False}))
     return [event for event in result.events if event["process"] != NEMESIS], result.coverage
 
 

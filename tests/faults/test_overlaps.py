@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, PacketFaults
+from rashomon.faults.cluster import CLEAR, Link
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Fault, Injection
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
@@ -24,7 +24,6 @@ from rashomon.simulation.simulator.event_loop import SECOND
 from tests.faults.test_directions import cluster_on
 from tests.harness.clusters.test_wire import ADDRESSES, BACK, THERE, WIRE, network
 from tests.simulation.simulator.test_network import Lab
-from tests.support.fake_cluster import FakeCluster
 from tests.support.ports import free_port
 from tests.support.proxy import accept, address_of, raw_upstream
 from tests.support.tiers import first_is_fast
@@ -169,15 +168,6 @@ def test_the_delay_of_a_latency_does_not_verify_a_bandwidth_limit() -> None:
     _, (slow, injection) = inject_all(context, [DirectedFault("latency", THERE), DirectedFault("slow", THERE)])
     lab.network.apply({THERE: context.links.state(THERE, without=injection.number)})
     assert slow.verify(context, injection).effective is False
-
-
-def test_in_an_older_run_the_strongest_fault_replaces_the_others() -> None:
-    cluster = FakeCluster(2)
-    context = FaultContext.for_cluster(cluster, follows_data=True, combines_link_faults=False)
-    link_by_kind = {"latency": THERE, "drop": BACK, "loss": THERE, "duplicate": BACK}
-    inject_all(context, [DirectedFault(kind, link) for kind, link in link_by_kind.items()])
-    assert cluster.network.actual[THERE] == Condition(Mode.DROP, "responses")
-    assert cluster.packet_faults[THERE] == PacketFaults(lost=1, duplicated=1, late_ms=10)
 
 
 # ---- real connections

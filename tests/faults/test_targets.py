@@ -269,7 +269,7 @@ def test_a_stopped_replica_is_chosen_if_it_is_named_or_no_other_is_left() -> Non
     assert choose_targets("one", cluster, random.Random(1), STOPPED_STATES).description == "n1"
 
 
-def second_fault(tmp_path: Path, first: str, second: str, seed: int, **changes: bool) -> RecordedInjection:
+def second_fault(tmp_path: Path, first: str, second: str, seed: int, is_randomized: bool = False) -> RecordedInjection:
     """Simulate a fault with a random target while another fault keeps n1 and n2 stopped."""
     faults = [{first: {"target": replica, "at_seconds": [0.1], "for_seconds": 0.8}} for replica in ("n1", "n2")]
     faults.append({second: {"target": "one", "at_seconds": [0.3], "for_seconds": 0.4}})
@@ -277,16 +277,18 @@ def second_fault(tmp_path: Path, first: str, second: str, seed: int, **changes: 
     (spec,) = parse_campaign(
         {**campaign, "clients": {"rate_per_second": 5}, "faults": {"all": faults}}, tmp_path / "campaign.yaml"
     )
-    result, _ = run_quietly(spec.model_copy(update=changes), tmp_path, threading.Event())
+    if is_randomized:
+        spec = spec.model_copy(update={"nemesis": spec.nemesis.model_copy(update={"allowed": [first, second]})})
+    result, _ = run_quietly(spec, tmp_path, threading.Event())
     assert isinstance(result, RunResult)
     return result.injections[2]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["kill", "pause", "latency", "clock", "disk-slow", "message-loss"])
-def test_a_fault_passes_over_dead_replicas_except_in_an_older_run(tmp_path: Path, fault: str) -> None:
-    older = (second_fault(tmp_path, "kill", fault, seed, avoids_stopped_replicas=False) for seed in range(10))
-    seed = next(seed for seed, injection in enumerate(older) if injection.targets != ["n3"])
+def test_a_fault_passes_over_dead_replicas_except_in_a_search(tmp_path: Path, fault: str) -> None:
+    searched = (second_fault(tmp_path, "kill", fault, seed, is_randomized=True) for seed in range(10))
+    seed = next(seed for seed, injection in enumerate(searched) if injection.targets != ["n3"])
     injection = second_fault(tmp_path, "kill", fault, seed)
     assert injection.targets == ["n3"] and has_replaced_target(injection.description)
 

@@ -24,7 +24,7 @@ class Run:
         self.events = []
         self.statuses = []
         self._active = []
-        defaults = {"replicas": 3, "minimum_operations": 1, "patient_final_reads": True, "verifies_recovery": True}
+        defaults = {"replicas": 3, "minimum_operations": 1, "patient_final_reads": True}
         self.spec = spec_of(**defaults | spec, checks={"checkers": list(checkers or ["linearizable"])})
 
     def add(self, event):

@@ -31,7 +31,6 @@ from rashomon.harness.campaign.ignored_settings import (
     ignored_in_sections,
     ignored_in_system,
 )
-from rashomon.harness.campaign.stale_reads import with_useful_reads
 from rashomon.harness.campaign.validate import (
     check_checker_options,
     check_client,
@@ -211,7 +210,7 @@ def make_cases(
         case = workload_rules(workload.name).complete(case, "duration_seconds" in entry.model_fields_set)
         check_fit(case, system, system_number, nemesis_number)
         check_anomaly_names(case)
-        case = with_clients_for_all_replicas(with_useful_reads(case), system)
+        case = with_clients_for_all_replicas(case, system)
         if case.scenario is not None:
             check_scenario(case, system)
             check_point(case, case.scenario)

@@ -135,7 +135,7 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         requests_may_be_wrong=spec.requests_may_be_wrong,
         minimum_operations=spec.minimum_operations,
         every_function_must_succeed=workload.every_function_must_succeed,
-        verifies_recovery=spec.verifies_recovery and spec.patient_final_reads,
+        verifies_recovery=spec.verifies_recovery,
         has_ballast=spec.ballast_mib > 0,
     )
 

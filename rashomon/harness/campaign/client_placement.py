@@ -6,13 +6,17 @@ import copy
 
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.system import System
+from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
 
 
 def with_clients_for_all_replicas(case: RunSpec, system: System) -> RunSpec:
     """Raise the default number of clients if the cluster needs more, and record to how many replicas they are pinned.
 
-    The case must have passed validation.
+    The case must have passed validation. It loses its `dedicated_readers` if it cannot show stale reads, since one campaign
+    may have workloads of both kinds.
     """
+    if case.clients.dedicated_readers and not looks_for_stale_reads(case):
+        case = case.model_copy(update={"clients": case.clients.model_copy(update={"dedicated_readers": False})})
     clients = case.clients
     if clients.replica is not None or case.scenario is not None:
         return case

@@ -23,7 +23,6 @@ from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
-from rashomon.harness.spec.simulation import SERVER_EMULATION
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.routers import has_routers
 from rashomon.harness.systems.system import CAUSAL_MODELS, WEAK_MODELS, System
@@ -45,8 +44,6 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
     case = system.with_defaults(case).model_copy(update={"system": _complete_system(case.system, system)})
     case = cluster_rules(case.cluster_kind).resolve_options(case)
     case = with_promised_checkers(case, system)
-    if case.cluster_kind.runs_servers:
-        case = case.model_copy(update={"server_emulation": SERVER_EMULATION})
     streams = [_complete_stream(stream) for stream in case.nemesis.streams]
     options = workload_options(system, with_system_promises(case, system))
     return case.model_copy(
@@ -56,15 +53,7 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
             "clients": _complete_clients(case, system),
             "checks": _complete_checks(case, system),
             "patient_final_reads": case.scenario is None,  # a scenario lists all of its reads itself
-            "verifies_recovery": case.scenario is None,
-            "recognizes_refusals": case.requests_may_be_wrong,
             "routes_clients": _may_route_clients(case, system),
-            "avoids_stopped_replicas": True,
-            "distinctive_values": not case.cluster_kind.controls_messages,
-            "faults_follow_data": system.sends_data_in_responses,
-            "combines_link_faults": True,
-            "doubts_empty_deletes": system.client_interface is not None and system.consistency in WEAK_MODELS,
-            "probe_resends": case.clients.resend or not (system.redirects_to_leader and case.clients.mode == "pinned"),
         }
     )
 

@@ -14,7 +14,6 @@ from typing import Any, NamedTuple
 from rashomon.faults.fault import RunContext
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.extension_rules import workload_rules
-from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
 from rashomon.harness.campaign.validate import fault_context
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.staleness import Staleness
@@ -23,6 +22,7 @@ from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec, Trigger
 from rashomon.harness.systems.system import System
 from rashomon.harness.text import no_effect
 from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
 from rashomon.harness.yaml_document import KeyPath, validation_error
 from rashomon.node.registry import UnknownName
 

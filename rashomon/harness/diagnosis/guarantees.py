@@ -14,7 +14,6 @@ from functools import cached_property
 from typing import Literal, NamedTuple
 
 from rashomon.harness.campaign.checks import check_options, checker_names
-from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
 from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.checkers.guarantees import (
     ASSERTIONS_HOLD,
@@ -76,6 +75,7 @@ from rashomon.harness.systems.routers import members_behind_routers, routers_of
 from rashomon.harness.systems.system import WEAK_MODELS
 from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
 
 _GUARANTEE_BY_CHECKER = {
     ReportedViolations.name: INVARIANTS_HOLD,
@@ -98,7 +98,7 @@ _MAX_DETAIL_LENGTH = 300
 def has_guarantees(spec: RunSpec) -> bool:
     """Return whether a run has a workload with a model, and final reads. Only then can it earn `held`."""
     is_planned = spec.scenario is None and not spec.interactive and not spec.probes_client
-    return is_planned and spec.verifies_recovery and bool(WORKLOADS[spec.workload.name].model)
+    return is_planned and spec.failover_plan is None and bool(WORKLOADS[spec.workload.name].model)
 
 
 class _Attempt(NamedTuple):

@@ -50,6 +50,7 @@ class Clients:
         is_cluster_gone: Callable[[], bool] = lambda: False,
         has_ballast: bool = False,
         doubts_empty_deletes: bool = False,
+        redirects_to_leader: bool = False,
     ) -> None:
         """Create the clients. They send the operations of `scenario`, or the workload's operations if there is no
         scenario.
@@ -60,6 +61,8 @@ class Clients:
         """
         self.outcomes = OutcomeCounts()
         self._spec = spec
+        self._probe_resends = spec.resend or not (redirects_to_leader and spec.mode == "pinned")
+        """The probe tries all replicas, and those of a protocol may recognize only the requests of their own pinned clients."""
         self.runtime = runtime
         self._tasks = runtime.tasks()
         # A scenario names the replica of each operation itself.
@@ -183,11 +186,9 @@ class Clients:
         times = (client.last_effect_at[kind] for client in self._clients if kind in client.last_effect_at)
         return max(times, default=None)
 
-    def probe(
-        self, timeout_seconds: float, required: Collection[OperationKind] = (), resends: bool = True
-    ) -> dict[OperationKind, str]:
+    def probe(self, timeout_seconds: float, required: Collection[OperationKind] = ()) -> dict[OperationKind, str]:
         """Test whether the system works again. Returns the error of each kind of operation that keeps failing."""
-        context = self._context if resends else replace(self._context, resend_unknown=False)
+        context = self._context if self._probe_resends else replace(self._context, resend_unknown=False)
         probe = ProbeClient(context, self._clients, timeout_seconds, required)
         self._run_to_the_end([probe], timeout_seconds)
         return probe.errors

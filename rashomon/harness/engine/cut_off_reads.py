@@ -10,7 +10,17 @@ from collections.abc import Collection, Mapping, Sequence
 
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.replica_activity import AimedRead, ReplicaActivity
+from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
+
+
+def aims_reads(spec: RunSpec) -> bool:
+    """Return whether a run aims reads. Such a read may wait for its timeout, which would distort limits under `require`."""
+    clients = spec.clients
+    has_free_clients = spec.scenario is None and clients.replica is None and not clients.dedicated_readers
+    can_be_cut = spec.replicas > 1 and bool(spec.nemesis.streams)
+    return has_free_clients and can_be_cut and not (spec.require or spec.is_randomized) and looks_for_stale_reads(spec)
 
 
 def separates_replicas(fault: str) -> bool:

@@ -93,7 +93,6 @@ class Injector:
         lock_holders: LockHolders | None = None,
         avoids_stopped_replicas: bool = True,
         follows_data: bool = False,
-        combines_link_faults: bool = True,
     ) -> None:
         self._cluster = cluster
         self._history = history
@@ -103,7 +102,6 @@ class Injector:
             lock_holders,
             STOPPED_STATES if avoids_stopped_replicas else (),
             follows_data,
-            combines_link_faults=combines_link_faults,
         )
         self._faults.written_values = lambda: tracers_by_index(history.recent())
         self._supervisor: Supervisor | None = getattr(cluster, "supervisor", None)
@@ -231,7 +229,6 @@ class Injector:
             closed.lock_holders,
             closed.avoided_states,
             closed.follows_data,
-            combines_link_faults=closed.combines_link_faults,
         )
         self._faults.written_values = closed.written_values
         return problems

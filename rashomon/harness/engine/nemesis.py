@@ -58,7 +58,6 @@ class Nemesis(InjectionListener):
         lock_holders: LockHolders | None = None,
         avoids_stopped_replicas: bool = True,
         follows_data: bool = False,
-        combines_link_faults: bool = True,
     ) -> None:
         """Prepare the nemesis. If `order` is given, injections follow that order of events instead of their scheduled
         times.
@@ -77,9 +76,7 @@ class Nemesis(InjectionListener):
         self._tasks = tasks
         self._order = order
         self._max_active = MAX_ACTIVE_FAULTS if spec.streams else MAX_ACTIVE_IN_SCENARIO
-        self._injector = Injector(
-            cluster, history, self, lock_holders, avoids_stopped_replicas, follows_data, combines_link_faults
-        )
+        self._injector = Injector(cluster, history, self, lock_holders, avoids_stopped_replicas, follows_data)
         self.in_effect = self._injector.in_effect
         self._cleared = False
         self._lock = threading.Lock()

@@ -30,7 +30,7 @@ from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, ob
 from rashomon.harness.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
 from rashomon.harness.engine.addressing import recorder_of_clients
 from rashomon.harness.engine.clients import Clients
-from rashomon.harness.engine.cut_off_reads import CutOffReads
+from rashomon.harness.engine.cut_off_reads import CutOffReads, aims_reads
 from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.maintenance import Maintenance
 from rashomon.harness.engine.monitor import LinkPings, role_of
@@ -49,6 +49,8 @@ from rashomon.harness.errors import NOTICES, BadInput, RunFailed
 from rashomon.harness.history.counts import DEQUEUE, ENQUEUE
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import system_of
+from rashomon.harness.systems.system import WEAK_MODELS
 from rashomon.harness.workloads.client_process import OperationKind, Task
 from rashomon.harness.workloads.workload import Workload
 
@@ -144,6 +146,7 @@ class Phases:
         """
         if promotions := getattr(cluster, "promotions", None):
             promotions.reader_of_recent_keys = partial(RecentWrites, cast(DirectCluster, cluster), workload, history)
+        system = system_of(spec)
         self.clients = self.clients_class(
             workload,
             spec.clients,
@@ -159,10 +162,11 @@ class Phases:
             has_standbys=cluster.leader_role is not None and not getattr(cluster, "routers", ()),
             delays_retries=not spec.require,
             functions_without_request_id=cluster.functions_without_request_id if spec.clients.resend else (),
-            recognizes_refusals=spec.recognizes_refusals,
+            recognizes_refusals=spec.requests_may_be_wrong,
+            redirects_to_leader=system.redirects_to_leader,
             is_cluster_gone=self._have_exited_after_recovery,
             has_ballast=spec.ballast_mib > 0,
-            doubts_empty_deletes=spec.doubts_empty_deletes,
+            doubts_empty_deletes=system.client_interface is not None and system.consistency in WEAK_MODELS,
         )
         context = RunContext(
             spec.cluster,
@@ -187,14 +191,14 @@ class Phases:
             runtime.tasks(),
             controls.order,
             self.clients.lock_holders,
-            spec.avoids_stopped_replicas,
-            spec.faults_follow_data,
-            spec.combines_link_faults,
+            # In a search, a replica that restarts into a partition, or with a skewed clock, is worth exploring.
+            avoids_stopped_replicas=not spec.is_randomized,
+            follows_data=system.sends_data_in_responses,
         )
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))
         self.clients.watch_faults(self.nemesis.is_fault_near)
-        if spec.aims_reads:
+        if aims_reads(spec):
             only_role = cluster.leader_role if spec.clients.mode == "leader" else None
             self.clients.aim_reads(CutOffReads(self.nemesis.in_effect, self.clients.activity, only_role).next_read)
         self._scripts = ScriptSteps(cluster, self.nemesis, history, runtime)
@@ -236,7 +240,7 @@ class Phases:
         required = RequiredOperations(self._spec, self._workload, self.clients, self._history)
         if not self._must_end():
             required.retry(has_final_reads=recovered)
-        if self._verifies_recovery and not self._must_end():
+        if self._spec.verifies_recovery and not self._must_end():
             if recovered:
                 self._probe()
             else:
@@ -372,7 +376,7 @@ class Phases:
         drain = (event for event in self._history.recorded() if event["time"] >= began and event.get("f") == DEQUEUE)
         if all(event.get("result") is None for event in drain):
             return False
-        if self.clients.probe(self._spec.recovery_seconds, [OperationKind(ENQUEUE, False)], self._spec.probe_resends):
+        if self.clients.probe(self._spec.recovery_seconds, [OperationKind(ENQUEUE, False)]):
             return False
         self._history.note("the queue was full: it took elements again after it had been drained")
         return True
@@ -425,17 +429,13 @@ class Phases:
         replica_count = len(self.serving_replicas)
         return pings.doubt() or doubt_about_clients(self._spec, self.clients, self._leaders, replica_count, half_time)
 
-    @property
-    def _verifies_recovery(self) -> bool:
-        return self._spec.verifies_recovery and self._spec.patient_final_reads
-
     def _probe(self) -> None:
         if self._spec.scenario is not None or not self._spec.minimum_operations:
             return
         seconds, problem = self._spec.recovery_seconds, None
-        errors = self.clients.probe(seconds, resends=self._spec.probe_resends)
+        errors = self.clients.probe(seconds)
         if any(kind.f == ENQUEUE for kind in errors) and self._was_queue_full():
-            errors = self.clients.probe(seconds, resends=self._spec.probe_resends)
+            errors = self.clients.probe(seconds)
         if errors:
             kind, error = min(errors.items(), key=lambda item: (len(item[0].f), item))
             excuse = "after a disk error: restart the replicas after such a fault, or raise `recovery_seconds`"
@@ -475,7 +475,7 @@ class Phases:
             show = partial(show_phase, self._progress)
             reads = (
                 partial(VerifiedFinalReads, unhealed=self._unhealed, known=self._known_damage, revise=self._revise)
-                if self._verifies_recovery
+                if self._spec.verifies_recovery
                 else PatientFinalReads
             )
             failed = reads(

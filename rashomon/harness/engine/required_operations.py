@@ -46,7 +46,7 @@ class RequiredOperations:
             finals = finals or self._workload.further_final_operations(keys, replicas, self._history.recorded)
             kinds -= {OperationKind(final["f"], self._workload.is_read(final)) for final, _ in finals}
         if kinds:
-            self._errors = self._clients.probe(spec.recovery_seconds, kinds, spec.probe_resends)
+            self._errors = self._clients.probe(spec.recovery_seconds, kinds)
 
     def record(self) -> None:
         """Record in the history why the replay has not exercised the fix, if it has not."""

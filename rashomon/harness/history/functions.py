@@ -22,8 +22,7 @@ These steps add an operation to an existing workload. The `delete` of `register`
    a search from combining it with them.
 5. Generate it in the workload's `plan`, handle it in `observe`, and list it in `operation_needs`, against which an
    `http` description is validated. Name the option for its weight after the function, so that it defaults to 0 for a
-   client without that method. Stored runs must keep their operations, so make 0 the default and omit it in
-   `_leave_out_unused`, or list 0 in `values_in_older_runs`.
+   client without that method.
 6. Add the method to those clients in `systems/` whose system has the operation, and its name to `_CALLED_METHODS` in
    `harness/systems/client_class.py`. It is called with the key, and with the value unless that is null. If the value
    can be null, add it to `_TAKES_VALUE` in `harness/systems/executables/clients.py`. For other arguments, change

@@ -169,7 +169,7 @@ class ClientCheck:
         }
         data = {**read_document(_CLUSTER_CAMPAIGN).data, **stated}
         (check,) = parse_campaign(data, _CLUSTER_CAMPAIGN, is_generated=True)
-        check = _with_lowest_load(check, cases).model_copy(update={"probes_client": True, "verifies_recovery": False})
+        check = _with_lowest_load(check, cases).model_copy(update={"probes_client": True})
         outcome, directory = self.run_case(_TITLE, check)
         verdict = self._verdict(check, outcome, directory)
         if verdict.exit_code == EXIT_AS_EXPECTED:

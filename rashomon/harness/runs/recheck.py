@@ -25,7 +25,7 @@ from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.validate import validate
 from rashomon.harness.runs.replay import read_spec_of_any_format, verify_custom_code
 from rashomon.harness.runs.results import saved_statuses
-from rashomon.harness.spec.run import FORMAT, RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.registry import Registry, UnknownName, imported_class
@@ -56,10 +56,10 @@ def check_run(
     if problems := validate(events):
         raise BadInput(f"{history}: the history is malformed: {problems[0]}")
     reject_shortened_history(history.parent, events)
-    spec, format, missing = read_spec_of_any_format(history.parent)
+    spec, format, missing, predates_recovery_evidence = read_spec_of_any_format(history.parent)
     if format == 1:
         events = list(map(translate_event, events))
-    if missing and format == FORMAT:
+    if missing and format > 1:
         raise BadInput(
             f"{history.parent / 'run.yaml'}: {missing[0]!r} is missing, so the file was truncated or edited: name a model with "
             "--model"
@@ -69,6 +69,8 @@ def check_run(
         checkers, options = make_checkers(spec), check_options(spec, limits)
     except UnknownName as error:
         raise BadInput(f"{history.parent / 'run.yaml'}: {error}") from error
+    if predates_recovery_evidence:
+        options = replace(options, verifies_recovery=False)
     linearizable = Linearizable(linearization, verdict_only)
     checkers = [linearizable if type(checker) is Linearizable else checker for checker in checkers]
     if consistency is not None:

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
@@ -24,7 +24,7 @@ from rashomon.faults.targets import has_replaced_target, names_role, targets_in
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.earlier_formats import ADDED_KEYS, translate_spec
+from rashomon.harness.earlier_formats import ADDED_KEYS, predates_recovery_evidence, translate_spec
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import reject_links
@@ -48,12 +48,14 @@ from rashomon.harness.runs.known_commands import (
     is_unknown_database,
     unknown_script,
 )
+from rashomon.harness.runs.results import versions
 from rashomon.harness.runs.simulated_steps import Label, simulated_steps
 from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec.run import FORMAT, CodeFile, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.text import counted, list_first
 from rashomon.harness.workloads import make_workload
+from rashomon.harness.workloads.keyed import has_same_values_everywhere
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import keys_of, operation_of
 from rashomon.harness.yaml_document import explain, read_document
@@ -65,23 +67,33 @@ _SAMPLED_OPERATIONS = 10
 _MARGIN_NS = 2_000_000_000  # a run may miss an injection that is planned this close to its end
 
 
+class StoredSpec(NamedTuple):
+    """The content of a `run.yaml`, translated to the current format."""
+
+    spec: RunSpec
+    format: int
+    missing_keys: list[str]
+    """The keys that the file lacks, and that were given defaults."""
+    predates_recovery_evidence: bool
+
+
 def read_spec(directory: Path) -> RunSpec:
     """Read the spec of a stored run in order to replay it.
 
     Raises `BadInput` if `run.yaml` is missing, invalid or incomplete, because filling in defaults could produce a
-    different run. A run in an older format is rejected too, unless it is a scenario, which lists its operations
+    different run. A simulated run of another release is rejected too, unless it is a scenario, which lists its operations
     explicitly.
     """
-    spec, format, missing = read_spec_of_any_format(directory)
+    spec, _, missing, _ = read_spec_of_any_format(directory)
     if spec.interactive:
         raise BadInput(
             f"{directory}: a Python program chose the operations and faults of this run through `rashomon.cluster`, so "
             "the run cannot be repeated from its files: run that program again"
         )
-    if format != FORMAT and spec.scenario is None:
+    if spec.cluster_kind.is_deterministic and spec.scenario is None and (release := other_release(directory)):
         raise BadInput(
-            f"{directory / 'run.yaml'}: the run has format {format}, and this version would generate different operations from "
-            "its seed: run its campaign again"
+            f"{directory}: {release} recorded this simulated run, and only that release repeats it: replay it there, or "
+            "shrink it there into a scenario, which later releases can replay"
         )
     if missing:
         raise BadInput(
@@ -91,8 +103,16 @@ def read_spec(directory: Path) -> RunSpec:
     return spec
 
 
-def read_spec_of_any_format(directory: Path) -> tuple[RunSpec, int, list[str]]:
-    """Read the spec of a stored run. Return the spec, its format number, and the missing keys that were given defaults.
+def other_release(directory: Path) -> str | None:
+    """Return the name of the release that recorded a run, or None if this release did."""
+    recorded = read_results(directory, []).versions.get("rashomon")
+    if recorded and recorded != versions().get("rashomon", recorded):
+        return f"Rashomon {plain_text(recorded, 40)}"
+    return None if read_spec_of_any_format(directory).format == FORMAT else "an earlier version of Rashomon"
+
+
+def read_spec_of_any_format(directory: Path) -> StoredSpec:
+    """Read the spec of a stored run.
 
     Raises `BadInput` if `run.yaml` is missing or invalid, or if a newer version of Rashomon wrote it.
     """
@@ -104,7 +124,7 @@ def read_spec_of_any_format(directory: Path) -> tuple[RunSpec, int, list[str]]:
     if type(format) is not int or not 1 <= format <= FORMAT:
         sentence = f"format {format!r:.40} is unknown: this version reads 1 to {FORMAT}, so update Rashomon"
         raise document.error(sentence, ("format",))
-    data = translate_spec(document.data) if format == 1 else document.data
+    data = document.data if format == FORMAT else translate_spec(document.data, format)
     try:
         spec = RunSpec.model_validate(data)
     except ValidationError as error:
@@ -113,7 +133,7 @@ def read_spec_of_any_format(directory: Path) -> tuple[RunSpec, int, list[str]]:
     if format == 1:
         added = ADDED_KEYS if spec.cluster_kind.has_virtual_time else ADDED_KEYS | {"simulation"}
         missing = (key for key in missing if key.rpartition(".")[2] not in added)
-    return spec, format, list(missing)
+    return StoredSpec(spec, format, list(missing), predates_recovery_evidence(document.data, format))
 
 
 def _missing_keys(complete: Any, given: Any, prefix: str = "") -> Iterator[str]:
@@ -294,18 +314,20 @@ class Comparison:
 def compare_runs(first: Path, second: Path) -> Comparison:
     """Compare two stored runs: their faults, the targets of the faults, and the operations of each process.
 
-    Two simulated runs with the same format are compared line by line. If one run ended early, only the part that both
+    Two simulated runs of this release are compared line by line. If one run ended early, only the part that both
     runs have is compared. Raises `BadInput` if a run cannot be read.
     """
     comparison = Comparison()
     specs = read_spec(first), read_spec(second)
-    formats = {read_spec_of_any_format(directory)[1] for directory in (first, second)}
+    release = other_release(first) or other_release(second)
     steps = simulated_steps(specs[0].cluster_kind)
-    if steps and len(formats) == 1 and all(spec.cluster_kind.is_deterministic for spec in specs):
+    if steps and release is None and all(spec.cluster_kind.is_deterministic for spec in specs):
         return Comparison(list(steps.compare(first, second)))
     histories = _read_events(first), _read_events(second)
     _compare_faults(comparison, specs, histories)
     _compare_operations(comparison, specs, histories)
+    if release and not comparison.same and specs[0].scenario is None:
+        return Comparison([("note", f"the seed generates other operations or faults than it did in {release}")])
     return comparison
 
 
@@ -398,6 +420,8 @@ def _targets_and_links(injection: dict[str, Any]) -> tuple[list[str], list[str]]
 def _compare_operations(comparison: Comparison, specs: Specs, histories: Histories) -> None:
     planned = [_planned_operations(spec, events) for spec, events in zip(specs, histories, strict=True)]
     both = sorted(planned[0].keys() & planned[1].keys())
+    if specs[0].scenario is None and len({spec.cluster_kind.controls_messages for spec in specs}) > 1:
+        both = [(process, number) for process, number in both if has_same_values_everywhere(process)]
     for process, number in both:
         first, second = (operations[process, number] for operations in planned)
         if first != second:

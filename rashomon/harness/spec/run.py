@@ -39,7 +39,7 @@ from rashomon.harness.spec.trigger import Trigger as Trigger
 from rashomon.harness.spec.trigger import TriggerEvent as TriggerEvent
 from rashomon.node.protocol import SERVER, SPARE
 
-FORMAT = 2
+FORMAT = 3
 """The format version of a run's files, as stored in `run.yaml`. A `run.yaml` without a version has format 1."""
 ConsistencyModel = Literal["linearizable", "sequential", "causal", "eventual"]
 MAX_REPLICAS = 25
@@ -131,15 +131,7 @@ class RunSpec(ExtensibleSpec):
         "names",
         "parts",
         "patient_final_reads",
-        "verifies_recovery",
-        "avoids_stopped_replicas",
-        "faults_follow_data",
-        "combines_link_faults",
         "pinned_replicas",
-        "probe_resends",
-        "aims_reads",
-        "doubts_empty_deletes",
-        "server_emulation",
         "expected_anomalies",
         "tolerated_anomalies",
         "absent_without_faults",
@@ -151,10 +143,8 @@ class RunSpec(ExtensibleSpec):
         "skip_idle_time",
         "must_succeed_after",
         "must_read",
-        "recognizes_refusals",
         "routes_clients",
         "probes_client",
-        "distinctive_values",
         "maintenance",
         "consistency",
         "levels",
@@ -245,74 +235,23 @@ class RunSpec(ExtensibleSpec):
     patient_final_reads: bool = Field(
         default=False,
         description="Whether the final reads wait for every replica, and are repeated while an acknowledged write is missing, "
-        "for up to `recovery_seconds`. It is true for every case of a campaign except scenarios. Runs stored by earlier "
-        "versions lack this field, and are replayed without waiting.",
-    )
-    verifies_recovery: bool = Field(
-        default=False,
-        description="Whether the run tests after healing that the system works again, that all keys can be read, and that "
-        "the replicas catch up. Like `patient_final_reads`, it is true except in scenarios and in older runs.",
-    )
-    avoids_stopped_replicas: bool = Field(
-        default=False,
-        description="Whether a fault's random target is chosen among the replicas that the fault can affect. It is true "
-        "except in the randomized runs of a simulated search and in older runs.",
-    )
-    faults_follow_data: bool = Field(
-        default=False,
-        description="Whether faults between replicas affect data whichever side opened the connection. It is true except in "
-        "older runs, and for systems that send every message as a request.",
-    )
-    combines_link_faults: bool = Field(
-        default=False,
-        description="Whether overlapping faults on a link all act. In older runs, only the strongest fault does.",
+        "for up to `recovery_seconds`. It is true for every case of a campaign except scenarios.",
     )
     pinned_replicas: int = Field(
         default=0,
         ge=0,
         description="The number of replicas to which clients are pinned, if `shared_keys` has to give each of them a writer "
-        "and a reader. In older runs it is 0, and every second client only reads, whichever replica it uses.",
-    )
-    probe_resends: bool = Field(
-        default=True,
-        description="Whether the test of the recovery, which tries all replicas, may resend an operation with an unknown "
-        "outcome. It is false for a protocol with pinned clients, whose replicas may recognize only their own requests.",
-    )
-    aims_reads: bool = Field(
-        default=False,
-        description="Whether each replica that a fault cuts off gets a read of a key that it has missed. New runs set it if "
-        "they can show stale reads, unless they have dedicated readers or limits, or belong to a simulated search.",
-    )
-    doubts_empty_deletes: bool = Field(
-        default=False,
-        description="Whether a delete that finds nothing has an unknown outcome. New runs of external systems with "
-        "`consistency: eventual` set it.",
-    )
-    recognizes_refusals: bool = Field(
-        default=False,
-        description="Whether the final reads do not wait for a former leader that refuses like the other followers, even if "
-        "the outcome of such a refusal is unknown. New runs of external systems set it.",
+        "and a reader. With 0, every second client only reads, whichever replica it uses.",
     )
     routes_clients: bool = Field(
         default=False,
-        description="Whether pinned clients send most requests that their replica refuses to a replica that serves them. New "
-        "real runs of external systems set it, unless the campaign has `clients.mode` or limits.",
+        description="Whether pinned clients send most requests that their replica refuses to a replica that serves them. "
+        "Real runs of external systems set it, unless the campaign has `clients.mode` or limits.",
     )
     probes_client: bool = Field(
         default=False,
         description="Whether the run checks the client on a healthy cluster. Instead of the final reads, it then tests whether "
         "the client understands the responses of each replica.",
-    )
-    distinctive_values: bool = Field(
-        default=False,
-        description="Whether process 0 writes 999000001, 999000002, ... instead of 1, 2, ..., so that its values can be "
-        "recognized in the traffic between replicas. New runs set it, unless the simulator runs a protocol or a program.",
-    )
-    server_emulation: Literal[1, 2, 3, 4] = Field(
-        default=1,
-        description="The version of the machines on which servers run in virtual time. New runs have 4. Before 4, an HTTP "
-        "request counted as failed if the target of its redirect was unreachable. Before 3, HTTP "
-        "requests without a body had a `Content-Type`. Version 1 has other paths, and stops and polls the servers more often.",
     )
     minimum_operations: int = Field(
         default=50,
@@ -403,6 +342,16 @@ class RunSpec(ExtensibleSpec):
     def allowed_faults(self) -> frozenset[str]:
         """The names of all faults that occur in this run, or in the case from which it was generated."""
         return frozenset(self.nemesis.allowed).union(planned.fault for planned in self.planned_faults)
+
+    @property
+    def is_randomized(self) -> bool:
+        """Whether a simulated search has randomized the run's faults, or shrinking has derived them from another run."""
+        return bool(self.nemesis.allowed)
+
+    @property
+    def verifies_recovery(self) -> bool:
+        """Whether the run tests after healing that the system works, that all keys can be read, and that replicas catch up."""
+        return self.patient_final_reads and not self.probes_client and self.failover_plan is None
 
     @property
     def ballast_mib(self) -> int:

@@ -9,7 +9,6 @@ from pydantic import Field, field_validator
 from rashomon.harness.spec.base import ExtensibleSpec
 
 TRANSATLANTIC_DELAY_MS = 40.0  # the one-way delay across the Atlantic
-SERVER_EMULATION = 4  # the value of `RunSpec.server_emulation` in new runs
 
 
 class SimulationSpec(ExtensibleSpec):

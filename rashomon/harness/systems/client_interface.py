@@ -9,8 +9,7 @@ A description names its client with `client`, `http`, `sql` or `command`. The la
    `harness/systems/description.py`, and to `_has_one_client` there.
 2. Write the class that performs the operations in `harness/systems/executables/`. It runs in the clients' process, and
    imports only the standard library and its neighbors. As a subclass of `DescribedOperations`, it only has to connect
-   and to send a request, and gets patterns and the rule for new responses. Do not make the other files there load a new
-   one, which would change the replay of stored runs.
+   and to send a request, and gets patterns and the rule for new responses.
 3. Implement `ClientInterface`, and return it from `_client_of` in `harness/systems/external_loader.py`. Its attributes
    declare what generic code has to know, such as `chooses_server`. Its `advice` is in
    `harness/checkers/text/client_advice.py`.

@@ -85,14 +85,12 @@ def has_lock_holders(spec: RunSpec) -> bool:
 
 
 def make_workload(spec: RunSpec) -> Workload:
-    """Create the workload of a run. Raises `UnknownName`, or pydantic's `ValidationError` for bad options.
-
-    A spec lists every option, unless it was stored before the option existed. Such a run keeps its old behavior.
-    """
+    """Create the workload of a run. Raises `UnknownName`, or pydantic's `ValidationError` for bad options."""
     workload_class: type[Workload] = WORKLOADS[spec.workload.name]
-    options = {**getattr(workload_class.Options, "values_in_older_runs", {}), **spec.workload.options}
-    workload = workload_class(workload_class.Options.model_validate(options), spec.clients.concurrency, spec.seed)
-    workload.distinctive_values = spec.distinctive_values
+    workload = workload_class(
+        workload_class.Options.model_validate(spec.workload.options), spec.clients.concurrency, spec.seed
+    )
+    workload.distinctive_values = not spec.cluster_kind.controls_messages
     if replicas := min(spec.pinned_replicas, spec.replicas):
         workload.placement = ClientPlacement(replicas, spec.clients.concurrency - len(spec.clients.readers(replicas)))
     return workload

@@ -63,6 +63,11 @@ NEAR_VALUES = {"near_values": (0.0, 0.0, 0.0, 0.3)}
 """Option values for `rashomon explore`. In one of four runs, some written values are nearly equal."""
 
 
+def has_same_values_everywhere(process: int) -> bool:
+    """Return whether a process writes the same values with and without `distinctive_values`."""
+    return 0 < process < _FIRST_PROCESS_AS
+
+
 class KeyedOptions(WorkloadOptions):
     processes_per_key: int = Field(
         default=3,
@@ -99,7 +104,7 @@ class KeyedOptions(WorkloadOptions):
 
     @model_serializer(mode="wrap")
     def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Omit some options from the stored ones if unused, because older runs do not have them."""
+        """Omit some options from the stored ones if unused, so that reports do not list them."""
         options: dict[str, Any] = serialize(self)
         for name in ("near_values", "value_kinds", "at_least_once", "single_queue"):
             if not options.get(name):

@@ -35,7 +35,7 @@ import math
 import sys
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any, ClassVar, Self
+from typing import Any, Self
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
@@ -72,8 +72,6 @@ _GOLDEN_RATIO = (5**0.5 - 1) / 2
 
 
 class RegisterOptions(StoredValueOptions):
-    values_in_older_runs: ClassVar[Mapping[str, Any]] = {"failing_cas": 0.0}
-
     read: Weight = Field(
         default=5.0, description="The weight of reads in the operation mix, relative to `write` and `cas`."
     )
@@ -135,7 +133,7 @@ class RegisterOptions(StoredValueOptions):
     @model_serializer(mode="wrap")
     def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Omit `readers: 0` from the stored options if `shared_keys` is set, because `shared_keys` then decides which
-        clients only read. Omit the defaults of options that older runs lack. The base class omits `near_values: 0`.
+        clients only read. Omit the defaults of rarely used options. The base class omits `near_values: 0`.
         """
         options = super()._leave_out_unused(serialize)
         if self.shared_keys and not self.readers:

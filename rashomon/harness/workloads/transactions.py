@@ -360,8 +360,6 @@ class RwRegister(TransactionWorkload):
     traits = WorkloadTraits(option_values=TRANSACTION_OPTION_VALUES, more_option_values=_LOW_CONTENTION)
 
     class Options(TransactionOptions):
-        values_in_older_runs: ClassVar[Mapping[str, Any]] = {"resting_writes": 0.0}
-
         resting_writes: Share = Field(
             default=0.5,
             description="The fraction of writing transactions that also write a fresh key that is never overwritten. The "

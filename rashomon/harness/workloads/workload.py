@@ -53,7 +53,6 @@ The job is done when these commands pass, and the run is `valid`. They include t
     .venv/bin/rashomon run /tmp/try.yaml --cluster simulated
     make lint test-fast
 
-If a later option changes the operations of a seed, put the value that stored runs had into `values_in_older_runs`.
 `harness/history/functions.py` has the steps for a new operation.
 """
 

@@ -101,7 +101,4 @@ def _randomized_or_as_written(case: RunSpec, seed: int, randomize: Callable[[Run
     name = f"{without_seed(case.case)}, seed {seed}"
     if case.require and seed % 2:
         return case.model_copy(update={"case": name, "seed": seed, "cluster": "simulated", "explore": None})
-    # A replica that restarts into a partition, or with a skewed clock, is worth exploring.
-    return randomize(
-        case.model_copy(update={"case": name, "avoids_stopped_replicas": False, "aims_reads": False}), seed
-    )
+    return randomize(case.model_copy(update={"case": name}), seed)

@@ -81,7 +81,6 @@ def with_failover_plan(run: RunSpec, faults: Sequence[FaultChoice], allowed: Exp
             "clients": run.clients.model_copy(update=clients),
             "simulation": simulation,
             "minimum_operations": 0,
-            "verifies_recovery": False,
         }
     )
     plan = FailoverPlan(leader_messages=leader_messages, rounds=list(_Planner(run, faults, unit, rng).rounds()))

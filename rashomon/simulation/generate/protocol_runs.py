@@ -37,8 +37,6 @@ _BUSY_TIMEOUTS = (0.3, 0.8, math.inf, math.inf)
 _SPREADS = (0.02, 0.05, 0.2, 1.0)
 _USUAL_TIMER_SECONDS = 0.7
 _MIN_TIMER_SECONDS = 0.01
-_OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_timeout_seconds": "suspect_seconds"}
-"""The former names of renamed options. They still seed `run_rng`, so that each seed generates the same run as before."""
 
 
 def generate_protocol_run(case: RunSpec, seed: int) -> RunSpec:
@@ -155,7 +153,7 @@ def _randomize_protocol(
         elif name in possible:
             chosen[name] = run_rng(seed, "size", name).choice((default, *possible[name]))
     for name, values in sorted(allowed.options.items()):
-        chosen[name] = run_rng(seed, "option", _OLD_OPTION_NAMES.get(name, name)).choice(values)
+        chosen[name] = run_rng(seed, "option", name).choice(values)
     problem = None
     well_known = {name: value for name, value in chosen.items() if name not in possible or name in listed}
     from_campaign = {name: value for name, value in chosen.items() if name in allowed.options}

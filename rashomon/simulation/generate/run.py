@@ -36,7 +36,7 @@ from __future__ import annotations
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.explore.subject_kinds import subject_kind
 
-GENERATOR_VERSION = 5
+GENERATOR_VERSION = 6
 """Raise this number when seeds generate other runs, so that a saved seed is not mistaken for the run that failed."""
 
 

@@ -15,10 +15,9 @@ from pathlib import Path
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import campaign_entries
-from rashomon.harness.explore.real.choice import split_named
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
-from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, named
+from rashomon.harness.explore.real.subject import Entry, Subject, load_entry
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
@@ -31,8 +30,6 @@ _MANY_CLIENTS = {"concurrency": 30, "rate_per_second": 50, "timeout_seconds": 5}
 _FIRST_PATTERN_EVERY = 4
 _TWO_CPUS_EVERY = 7  # has no common factor with `_FIRST_PATTERN_EVERY`
 _TWO_FAULTS_SHARE = 0.2
-_NEWER_OPTION = "single_overwrite"
-"""Its default would change the runs of the seeds that saved searches have to repeat."""
 _NETWORKS: tuple[dict[str, float], ...] = ({}, {"jitter_ms": 5}, {"jitter_ms": 5})
 
 
@@ -102,9 +99,6 @@ def _plan(text: str, case_names: tuple[str, ...]) -> _VirtualPlan:
 def generate_server_run(case: ExploredServers, seed: int) -> RunSpec:
     """Return the run of a case for a seed."""
     entry = _plan(case.entry, case.case_names).entry_for(case.workload.name, seed)
-    if _NEWER_OPTION in case.workload.options:
-        name, options = split_named(entry["workloads"])
-        entry = {**entry, "workloads": named(name, {_NEWER_OPTION: 0, **options})}
     (run,) = load_entry(entry)
     workload = WORKLOADS[run.workload.name]
     # Where no read may be stale, waiting a minute for a missing write would not change the verdict.

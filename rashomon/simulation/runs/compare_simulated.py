@@ -1,7 +1,7 @@
 """Compares the files of two simulated runs.
 
-The same version of Rashomon writes the same bytes. A different version may record new fields, new notes or different
-internal steps. Two runs therefore count as the same if their clients observed the same results under the same faults.
+A replay writes the same bytes. A changed program, such as one that logs more, may lead to other notes or internal steps.
+Two runs therefore count as the same if their clients observed the same results under the same faults.
 Any other difference is reported only as a note.
 """
 
@@ -19,8 +19,7 @@ from rashomon.harness.runs.simulated_steps import Label
 from rashomon.harness.text import shorten
 
 _HISTORY = "history.jsonl"
-_TRACE = "trace.jsonl"
-_INTERNAL_FILES = ("statuses.jsonl", _TRACE)
+_INTERNAL_FILES = ("statuses.jsonl", "trace.jsonl")
 _CLIENT_FIELDS = ("time", "type", "process", "f", "key", "value", "result", "replica")
 _FAULT_FIELDS = ("time", "type", "process", "f", "fault", "number", "targets", "links")
 _MAX_LINE_LENGTH = 200
@@ -51,7 +50,7 @@ def compare_simulated(first: Path, second: Path) -> Iterator[tuple[Label, str]]:
         elif name == _HISTORY:
             yield _compare_histories(_parse(left), _parse(right), was_interrupted)
         else:
-            yield _compare_internals(name, _parse(left), _parse(right), was_interrupted)
+            yield _compare_internals(name, _parse(left), _parse(right))
 
 
 def _compare_histories(left: list[_Line], right: list[_Line], was_interrupted: bool) -> tuple[Label, str]:
@@ -66,37 +65,18 @@ def _compare_histories(left: list[_Line], right: list[_Line], was_interrupted: b
 
 
 def _essential_fields(line: _Line) -> str:
-    """Return the fields of an event that must be equal in all versions, encoded as JSON so that 0 and false differ."""
+    """Return the fields of an event that must be equal, encoded as JSON so that 0 and false differ."""
     if not isinstance(line.data, dict):
         return repr(line.text)
     fields = _FAULT_FIELDS if line.data.get("process") == NEMESIS else _CLIENT_FIELDS
     return json.dumps([line.data.get(name) for name in fields], sort_keys=True)
 
 
-def _compare_internals(name: str, left: list[_Line], right: list[_Line], was_interrupted: bool) -> tuple[Label, str]:
-    # Earlier versions did not take an extra status sample when a role changed, so ignore those samples.
-    left, right = ([line for line in lines if _field(line, "changed") is not True] for lines in (left, right))
-    # Their traces had no changes of role or state, and ended before the end of a scenario.
-    is_trace = name == _TRACE
-    for kind in ("role", "state") if is_trace else ():
-        if not any(_field(line, "what") == kind for line in left):
-            right = [line for line in right if _field(line, "what") != kind]
+def _compare_internals(name: str, left: list[_Line], right: list[_Line]) -> tuple[Label, str]:
     for old, new in zip(left, right, strict=False):
-        if not _agree_on_common_fields(old.data, new.data):
+        if old.text != new.text:
             return "note", _describe_difference(name, old, new)
-    if is_trace and 0 < len(left) < len(right):
-        return "same", f"{name} is the same up to the end of the shorter trace: {len(left)} lines"
-    if len(left) != len(right) and not was_interrupted:
-        return "note", f"{name} has {len(left)} lines in the first run and {len(right)} in the second"
-    return "same", f"{name} is the same in all fields that both runs record: {min(len(left), len(right))} lines"
-
-
-def _agree_on_common_fields(left: Any, right: Any) -> bool:
-    if isinstance(left, dict) and isinstance(right, dict):
-        return all(_agree_on_common_fields(left[name], right[name]) for name in left.keys() & right.keys())
-    if isinstance(left, list) and isinstance(right, list):
-        return len(left) == len(right) and all(map(_agree_on_common_fields, left, right))
-    return bool(left == right)
+    return "note", f"{name} has {len(left)} lines in the first run and {len(right)} in the second"
 
 
 def _field(line: _Line, name: str) -> Any:

@@ -21,7 +21,6 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec, ScenarioStep
-from rashomon.harness.spec.simulation import SERVER_EMULATION
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.yaml_document import explain
 from rashomon.simulation.simulator.run import simulate
@@ -46,7 +45,7 @@ def adapt_to_cluster(spec: RunSpec, cluster: Any) -> RunSpec:
 def _for_virtual_time(spec: RunSpec) -> RunSpec:
     """Limit the rate of a real run of servers. Raises `BadInput` if virtual time lacks something that the run needs."""
     clients = spec.clients.model_copy(update={"rate_per_second": spec.clients.rate_per_second or SIMULATED_SERVER_RATE})
-    spec = spec.model_copy(update={"clients": clients, "server_emulation": SERVER_EMULATION})
+    spec = spec.model_copy(update={"clients": clients})
     try:
         check_case(spec)
     except ValidationError as error:

@@ -4,8 +4,6 @@ An event is described by the words in its message or record: the names of its li
 a boolean or a string without digits. It is as rare as its rarest word, so `{"type": "append", "f": "join"}` stands out among
 ordinary `append` messages. Each replica has its own counts, and the counts decay. A change of state therefore shows as a rare
 event too, such as the first heartbeat of a new leader. Log lines are not used, because adding one must not change a run.
-
-Stored runs depend on these rules and constants for their replay.
 """
 
 from __future__ import annotations

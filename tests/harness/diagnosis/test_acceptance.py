@@ -104,7 +104,7 @@ class Checked:
         events = sorted([*events, *(event for part in parts for event in part)], key=lambda event: event["time"])
         history = [{**event, "index": index} for index, event in enumerate(events)]
         spec = case_of(workload, accept, **keys).model_copy(
-            update={"verifies_recovery": False, "minimum_operations": 0}
+            update={"patient_final_reads": False, "minimum_operations": 0}
         )
         others = set(checker_names(spec)) - set(checkers_of_values(checker_names(spec)))
         roles = statuses(takeover_at) if roles is None else roles

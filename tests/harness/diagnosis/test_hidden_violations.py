@@ -33,7 +33,7 @@ KEPT = {"a": 2, "b": None, "c": 3}
     ("changes", "expected"),
     [
         ({}, True),
-        ({"verifies_recovery": False}, False),
+        ({"failover_plan": object()}, False),
         ({"interactive": True}, False),
         ({"probes_client": True}, False),
         ({"scenario": object()}, False),
@@ -41,7 +41,7 @@ KEPT = {"a": 2, "b": None, "c": 3}
     ],
 )
 def test_only_a_planned_run_with_a_model_and_final_reads_has_guarantees(changes, expected):
-    assert has_guarantees(spec_of(verifies_recovery=True).model_copy(update=changes)) is expected
+    assert has_guarantees(spec_of().model_copy(update=changes)) is expected
 
 
 TRANSACTIONS = {"system": {"name": "two-phase-commit"}, "machine": "", "workload": {"name": "list-append"}}

@@ -18,6 +18,7 @@ from rashomon.harness.diagnosis.explanation.recorded_findings import RecordedClu
 from rashomon.harness.diagnosis.explanation.traffic import Traffic
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.history.faults import find_injections
+from rashomon.harness.workloads import make_workload
 from rashomon.simulation.simulator.run import simulate
 from tests.support.recorded_traffic import PASSED, REPLICAS, Wire, http_request
 from tests.support.simulations import simulated_spec
@@ -97,6 +98,14 @@ def verify(finding, messages):
         yield "hidden"
 
 
+@pytest.fixture(autouse=True)
+def values_as_on_real_clusters(monkeypatch):
+    def make_distinctive_workload(spec):
+        return make_workload(spec.model_copy(update={"cluster": "local"}))
+
+    monkeypatch.setattr("rashomon.simulation.simulator.simulation.make_workload", make_distinctive_workload)
+
+
 def verified_statements(seed):
     rng = random.Random(seed)
     streams = [
@@ -109,7 +118,6 @@ def verified_statements(seed):
         clients={"concurrency": 6, "rate_per_second": 60, "mode": rng.choice(["pinned", "leader"])},
         nemesis={"name": "storm", "streams": streams},
         duration_seconds=10,
-        distinctive_values=True,
     )
     simulated = simulate(spec, trace=True)
     messages = Traffic(simulated.trace, find_injections(simulated.events)).messages

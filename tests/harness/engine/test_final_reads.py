@@ -16,6 +16,7 @@ from rashomon.harness.checkers.run.final_reads import LAST_ROUND, REPEATING, fin
 from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.run.liveness import SILENT, observation
 from rashomon.harness.history.events import FINAL_READS, HARNESS
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocol import Outcome, ProtocolOptions
 from rashomon.simulation.explore.simulate_and_check import FindingKind
 from rashomon.simulation.shrink.shrink import shrink
@@ -314,12 +315,13 @@ def test_waiting_for_one_replica_is_no_outage(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("workload", ["register", "list-append"])
-@pytest.mark.parametrize("is_new", [True, False])
-def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, workload, is_new):
+@pytest.mark.parametrize("is_verified", [True, False])
+def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, monkeypatch, workload, is_verified):
+    monkeypatch.setattr(RunSpec, "verifies_recovery", is_verified)
     spec = spec_for(
         tmp_path, RejectsReadsAfterRestart, workload, options="{seconds: 1000}", more="minimum_operations: 0"
     )
-    result = Run(spec.model_copy(update={"verifies_recovery": is_new})).results["conditions" if is_new else "liveness"]
+    result = Run(spec).results["conditions" if is_verified else "liveness"]
     assert result.verdict == "unknown"
     assert snapshot("no final read succeeded within 30 s") in wording(result.sentence)
     assert "cannot read" in result.sentence
@@ -388,7 +390,7 @@ def test_lagging_replicas_stay_valid(tmp_path, workload):
     assert run.results["isolation"].allowed
 
 
-def test_a_run_that_was_stored_by_an_earlier_version_reads_each_key_once(tmp_path):
+def test_a_run_without_patient_final_reads_reads_each_key_once(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append").model_copy(update={"patient_final_reads": False})
     assert "patient_final_reads" not in spec.as_yaml()
     run = Run(spec)

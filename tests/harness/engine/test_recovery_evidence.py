@@ -20,7 +20,6 @@ from rashomon.harness.systems.by_name import make_system
 from rashomon.node.protocol import Outcome
 from rashomon.simulation.explore.simulate_and_check import FindingKind
 from rashomon.simulation.shrink.shrink import shrink
-from rashomon.simulation.simulator.run import simulate
 from tests.support.broken_stores import STAND_INS, Correct
 
 pytestmark = pytest.mark.slow
@@ -299,12 +298,6 @@ def test_a_description_declares_how_stale_its_replicas_may_be(tmp_path, line, se
     http = "http: {port: 8000, operations: {read: {request: 'GET /{key}', result: ''}}}"
     (tmp_path / "store.yaml").write_text(f"run: exec sleep 9\n{http}\n{line}\n")
     assert make_system(str(tmp_path / "store.yaml")).stale_seconds({}) == seconds
-
-
-def test_a_stored_run_replays_without_the_new_steps(tmp_path):
-    spec = spec_for(tmp_path, StaysReadOnly).model_copy(update={"verifies_recovery": False})
-    assert "verifies_recovery" not in spec.as_yaml()
-    assert not [event for event in simulate(spec).events if event["f"] == "condition"]
 
 
 @pytest.mark.long

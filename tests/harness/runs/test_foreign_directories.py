@@ -189,12 +189,13 @@ def test_a_scenario_of_format_1_is_checked_and_repeated(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_earlier_formats_are_checked_but_not_repeated(directory: Path) -> None:
+def test_earlier_formats_are_checked_but_their_simulations_are_not_repeated(directory: Path) -> None:
     change(directory, "format", "code", "simulation")
     assert rashomon("check", directory).exit_code == 0
     assert rashomon("report", directory).exit_code == 0
+    change(directory, cluster="simulated")
     result = rashomon("replay", directory)
-    assert (result.exit_code, snapshot("the run has format 1") in wording(result.output)) == (3, True)
+    assert (result.exit_code, snapshot("recorded this simulated run") in wording(result.output)) == (3, True)
     change(directory, format=FORMAT + 1)
     assert "update Rashomon" in rashomon("check", directory).output
 

@@ -84,7 +84,7 @@ def test_aimed_reads_and_dedicated_readers_take_the_chance_that_private_keys_mis
 
 @pytest.mark.slow
 @pytest.mark.parametrize("aims_reads", [False, True])
-def test_an_aimed_read_exposes_local_reads(tmp_path, aims_reads):
+def test_an_aimed_read_exposes_local_reads(tmp_path, monkeypatch, aims_reads):
     (spec,) = load_entry(
         {
             "systems": {"multi-paxos": {"bugs": ["local-reads"]}},
@@ -97,8 +97,9 @@ def test_an_aimed_read_exposes_local_reads(tmp_path, aims_reads):
             "duration_seconds": 7,
         }
     )
-    assert spec.aims_reads
-    result, _ = run_quietly(spec.model_copy(update={"aims_reads": aims_reads}), tmp_path, threading.Event())
+    if not aims_reads:
+        monkeypatch.setattr("rashomon.harness.engine.phases.aims_reads", lambda _: False)
+    result, _ = run_quietly(spec, tmp_path, threading.Event())
     assert result.anomalies == (["stale read"] if aims_reads else [])
     assert any(MISSED_CHANCE in caveat for caveat in result.caveats) != aims_reads
 

@@ -10,7 +10,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.systems.executables import http_connection, http_requests
+from rashomon.harness.systems.executables import http_connection
 from tests.support.http_service import call, described, service, session_of
 
 NOTES = """
@@ -138,23 +138,20 @@ def test_a_redirect_is_followed_only_to_the_same_request(send, f, status, locati
 
 
 @pytest.mark.parametrize(
-    ("is_redirected", "is_stored_run", "kind", "message"),
+    ("is_redirected", "kind", "message"),
     [
-        (True, False, "info", snapshot("ConnectionError: redirected to 127.0.0.2, which is unreachable")),
-        (True, True, "fail", snapshot("NotDone: cannot connect")),
-        (False, False, "fail", snapshot("NotDone: cannot connect")),
+        (True, "info", snapshot("ConnectionError: redirected to 127.0.0.2, which is unreachable")),
+        (False, "fail", snapshot("NotDone: cannot connect")),
     ],
-    ids=["after a redirect", "in a stored run", "before anything was sent"],
+    ids=["after a redirect", "before anything was sent"],
 )
 def test_a_refused_connection_is_a_failure_only_if_nothing_was_sent(
-    tmp_path, monkeypatch, is_redirected, is_stored_run, kind, message
+    tmp_path, monkeypatch, is_redirected, kind, message
 ):
     def handle(request):
         request.respond(307, b"", f"Location: http://127.0.0.2:{request.server.server_port}/notes", "Connection: close")
 
     monkeypatch.setenv("REPLICAS", "127.0.0.1 127.0.0.2")
-    if is_stored_run:
-        monkeypatch.setenv(http_requests.FAILS_AFTER_REDIRECT, "1")
     with service(handle) as server, session_of(described(tmp_path, NOTES, server.server_port)) as session:
         outcome = call(session, "create", "a")
         if not is_redirected:

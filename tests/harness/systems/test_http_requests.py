@@ -96,14 +96,12 @@ def test_names_have_placeholders_but_no_variables(send):
     assert json.loads(send('body: {"{id}": {"$a{id}": "{id}"}}').body) == {"7": {"$a7": 7}}
 
 
-def test_the_type_follows_the_body(send, monkeypatch):
+def test_the_type_follows_the_body(send):
     assert "Content-Type" not in send("").headers
     assert send("body: {}").headers["Content-Type"] == "application/json"
     assert send('body: "<a>é{id}</a>", headers: {content-type: text/xml}').body.decode() == "<a>é7</a>"
     sent = send("body_file: $HERE/cat.png")
     assert (sent.body, sent.headers["Content-Type"]) == (BINARY, "image/png")
-    monkeypatch.setenv(http_requests.ALWAYS_JSON, "1")
-    assert send("").headers["Content-Type"] == "application/json"
 
 
 def test_a_header_overrides_a_common_one_in_any_case(send):

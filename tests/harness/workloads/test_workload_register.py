@@ -270,9 +270,3 @@ def test_default_settings_find_a_store_that_ignores_the_expected_value_of_a_miss
 def test_a_cas_that_must_fail_is_also_sent_to_existing_keys() -> None:
     findings = check(serial_history(register(odd_values=0), "existing"), "register").findings
     assert any(str(NEVER_WRITTEN) in finding.sentence and question_of_client(finding) for finding in findings)
-
-
-def test_a_run_that_was_stored_without_failing_cas_sends_none() -> None:
-    stored = make_workload(spec_of(workload={"name": "register", "options": {"cas": 2.0}}))
-    assert serial_history(stored) == serial_history(register(stored.clients, stored.seed, failing_cas=0))
-    assert not any(event["f"] == "cas" and event["value"][0] == NEVER_WRITTEN for event in serial_history(stored))

@@ -109,8 +109,7 @@ def test_a_correct_protocol_that_is_not_built_in_has_no_finding(protocol: str, m
     assert_no_finding(case)
 
 
-@pytest.mark.parametrize("is_older_run", [False, True])
-def test_the_probe_does_not_resend_a_pinned_request_to_another_replica(tmp_path, is_older_run):
+def test_the_probe_does_not_resend_a_pinned_request_to_another_replica(tmp_path):
     campaign = tmp_path / "causal.yaml"
     campaign.write_text(
         """
@@ -119,6 +118,5 @@ def test_the_probe_does_not_resend_a_pinned_request_to_another_replica(tmp_path,
         """
     )
     (case,) = load_campaign(campaign)
-    case = case.model_copy(update={"probe_resends": True}) if is_older_run else case
     result, _ = run_quietly(case, tmp_path, threading.Event())
-    assert ("broken invariant" in result.anomalies) == is_older_run
+    assert "broken invariant" not in result.anomalies

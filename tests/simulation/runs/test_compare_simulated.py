@@ -1,4 +1,4 @@
-"""A simulated run of an earlier version counts as repeated if the clients saw the same."""
+"""A simulated run counts as repeated if the clients saw the same. Only the release that recorded it repeats it."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 from inline_snapshot import snapshot
 
+from rashomon.cli.main import main
 from rashomon.cli.replay import replay_run
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.runs.run import NoProgress, run
@@ -48,12 +50,7 @@ def with_field(field: str, value: Any) -> Callable[[Lines], Lines]:
 @pytest.mark.parametrize(
     ("file", "change", "code", "printed"),
     [
-        (
-            "statuses.jsonl",
-            without("member"),
-            0,
-            snapshot("same: statuses.jsonl is the same in all fields that both runs record"),
-        ),
+        ("statuses.jsonl", without("member"), 0, snapshot("note: statuses.jsonl first differs at line 1:")),
         ("statuses.jsonl", with_field("term", 99), 0, snapshot("note: statuses.jsonl first differs at line 1:")),
         (
             "history.jsonl",
@@ -86,3 +83,15 @@ def test_only_what_clients_saw_and_the_faults_decide(
     path.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
     assert replay_run(path.parent, None, tmp_path / "results", threading.Event()) == code
     assert printed in wording(" ".join(capsys.readouterr().out.split()))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["replay", "shrink"])
+def test_a_run_of_another_release_is_rejected_with_the_name_of_that_release(
+    stored: Path, tmp_path: Path, command: str
+) -> None:
+    path = shutil.copytree(stored, tmp_path / "other") / "results.json"
+    path.write_text(json.dumps({**json.loads(path.read_text()), "versions": {"rashomon": "0.7.3"}}))
+    result = CliRunner().invoke(main, [command, str(path.parent), "--results", str(tmp_path)])
+    assert result.exit_code == 3
+    assert snapshot("Rashomon 0.7.3 recorded this simulated run") in wording(" ".join(result.output.split()))

@@ -10,7 +10,6 @@ from functools import cached_property
 from typing import Any
 
 from rashomon.harness.campaign.checks import checker_names
-from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
 from rashomon.harness.checkers.anomalies import UNACKNOWLEDGED_WRITE_LOST
 from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.harness.checkers.guarantees import (
@@ -44,6 +43,7 @@ from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import HistoryOperation, in_call_order, pair_events
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
 
 _REGISTER_MODELS = ("register", "kv")
 _ELEMENT_MODELS = ("set", "eventual-set", "log")

@@ -7,8 +7,8 @@
   3. While an acknowledged write is missing, its key is read again on every replica. A lagging replica may still catch up,
      and a starting server may not have loaded its data yet.
 
-`rashomon.harness.checkers.run.final_reads` describes the events that step 3 records. New runs use the subclass in
-`evidence.py`. This class alone replays the runs that were stored without `verifies_recovery`.
+`rashomon.harness.checkers.run.final_reads` describes the events that step 3 records. Runs with `verifies_recovery` use the
+subclass in `evidence.py`.
 """
 
 from __future__ import annotations

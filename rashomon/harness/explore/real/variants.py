@@ -18,12 +18,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Literal
 
-from rashomon.harness.campaign.stale_reads import looks_for_stale_reads
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.playbook import FaultPattern
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec.clients import ClientsSpec
+from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
 
 _LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}
 _OPENING_CLIENTS = {"concurrency": 30, "rate_per_second": 300}

@@ -80,7 +80,7 @@ from pathlib import Path
 from types import SimpleNamespace, TracebackType
 from typing import TYPE_CHECKING, Any
 
-if TYPE_CHECKING or "RASHOMON_FIRST_EMULATION" in os.environ:  # see `shared_state.FIRST_EMULATION`
+if TYPE_CHECKING:
     import asyncio
 if TYPE_CHECKING or __package__:
     from rashomon.harness.history import operation_errors

@@ -13,13 +13,13 @@ import runpy
 import time
 import uuid
 from contextlib import closing, suppress
-from functools import cache
 from http.client import HTTPException
 from pathlib import Path
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING or __package__:
-    from rashomon.harness.history import operation_errors
+    from rashomon.harness.history import operation_errors, response_patterns
     from rashomon.harness.systems.executables import http_pages, http_requests, templates
     from rashomon.harness.systems.executables.http_connection import ServiceResponse, UnusableResponse
 else:  # this Python may not have Rashomon installed
@@ -28,6 +28,10 @@ else:  # this Python may not have Rashomon installed
     import templates
     from http_connection import ServiceResponse, UnusableResponse
     from http_requests import operation_errors
+
+    response_patterns = SimpleNamespace(
+        **runpy.run_path(str(Path(__file__).parents[2] / "history/response_patterns.py"))
+    )
 
 if TYPE_CHECKING:
     from rashomon.harness.systems.executables.http_templates import OperationTemplate, RequestTemplate
@@ -50,10 +54,7 @@ _responsive_hosts: set[str] = set()
 
 
 class DescribedOperations:
-    """Performs the operations of a description, and interprets their responses. A subclass sends the requests.
-
-    This class has no file of its own, because loading another file would change the replay of stored runs in virtual time.
-    """
+    """Performs the operations of a description, and interprets their responses. A subclass sends the requests."""
 
     performs_described_operations = True
     not_done = (http_requests.NotDone,)
@@ -156,7 +157,7 @@ class DescribedOperations:
             result = self._result_of_success(function, response, key)
         except UnusableResponse:
             return False
-        return bool(_patterns()["may_be_value"](result, key)) and " " not in templates.as_text(result)
+        return bool(response_patterns.may_be_value(result, key)) and " " not in templates.as_text(result)
 
     def _check_success(self, function: str, response: ServiceResponse, key: str) -> None:
         operation: OperationTemplate = self.options["operations"][function]
@@ -176,10 +177,10 @@ class DescribedOperations:
             return None
         body = parsed_body(response)
         operations = self.options["operations"]
-        if not _patterns()["may_be_error_text"](operations, response.stated_status, body, key):
+        if not response_patterns.may_be_error_text(operations, response.stated_status, body, key):
             return meaning
         for name in _RESULT_LISTS:
-            if any(_patterns()["contains_words_of"](pattern, body, key) for pattern in operations[function][name]):
+            if any(response_patterns.contains_words_of(pattern, body, key) for pattern in operations[function][name]):
                 return name
         return None
 
@@ -203,7 +204,7 @@ class DescribedOperations:
         if meaning == "acknowledged" and operation["result"] is not None:
             with suppress(UnusableResponse):
                 result = self._result(function, response, key)
-            if function in RETURN_VALUES and not _patterns()["may_be_value"](result, key):
+            if function in RETURN_VALUES and not response_patterns.may_be_value(result, key):
                 meaning = "missing"
         self._new_response = {**_as_plain_data(response, key), "read_as": meaning}
         return result
@@ -497,10 +498,4 @@ def _matches_any(patterns: list[dict[str, Any]], response: ServiceResponse, key:
         return False
     body = parsed_body(response)
     location = response.headers.get("Location", "")
-    return any(_patterns()["matches"](pattern, response.stated_status, body, location, key) for pattern in patterns)
-
-
-@cache
-def _patterns() -> dict[str, Any]:
-    """Load the functions that match patterns. An import at the top would add system calls to stored runs in virtual time."""
-    return runpy.run_path(str(Path(__file__).parents[2] / "history/response_patterns.py"))
+    return any(response_patterns.matches(pattern, response.stated_status, body, location, key) for pattern in patterns)

@@ -49,10 +49,6 @@ _SECRET_COOKIE = re.compile(r"\d|.{12}")
 """Matches the value of a cookie unless it is a short word such as `default`, which a log may contain anyway."""
 LOGIN_PAGE = r"(?i)/(log|sign)[-_]?in(\.\w+)?/?$|/sessions?/new$"
 _LOGIN = "login ID"
-ALWAYS_JSON = "RASHOMON_ALWAYS_JSON"
-"""If this variable is set, a request without a body also has the type JSON. Stored runs in virtual time need these bytes."""
-FAILS_AFTER_REDIRECT = "RASHOMON_FAILS_AFTER_REDIRECT"
-"""If this variable is set, a request fails if the target of its redirect is unreachable, as in stored runs in virtual time."""
 _logins = itertools.count()
 
 
@@ -258,7 +254,7 @@ class UserRequests:
                 connection.open(self.deadline)
             except OSError as error:
                 reason = f"{type(error).__name__}: {error}"
-                if redirects and FAILS_AFTER_REDIRECT not in os.environ:
+                if redirects:
                     # The request may have taken effect: a standby may forward it, and redirect when it gets no response.
                     raise ConnectionError(f"redirected to {host}, which is unreachable: {reason}") from error
                 raise NotDone(operation_errors.connect_failure(reason)) from error
@@ -337,8 +333,6 @@ class UserRequests:
             if templates.placeholders_in(text) <= values.keys()
         }
         stated.update(own)
-        if ALWAYS_JSON in os.environ and "content-type" not in map(str.lower, stated):
-            stated["Content-Type"] = "application/json"
         return {name: templates.fill_text(text, values).encode() for name, text in stated.items()}
 
     def _keep_cookies(self, user: HttpUser, response: ServiceResponse) -> None:

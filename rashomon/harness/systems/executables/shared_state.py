@@ -33,8 +33,6 @@ client that caches keys will also have cached some of the first keys.
 """
 _MAX_OBJECTS = 100_000
 _STANDARD_LIBRARY = f"{Path(os.__file__).parent}{os.sep}"
-FIRST_EMULATION = "RASHOMON_FIRST_EMULATION"
-"""This variable is set in the replay of an older run in virtual time, whose timing depends on the number of system calls."""
 
 
 class SharedState:
@@ -93,11 +91,7 @@ class SharedState:
         file = getattr(module, "__file__", None) if type(module) is ModuleType else None
         if self._directory is None or file is None:
             return False
-        if (
-            str(file).startswith(_STANDARD_LIBRARY)
-            and "-packages" not in str(file)
-            and FIRST_EMULATION not in os.environ
-        ):
+        if str(file).startswith(_STANDARD_LIBRARY) and "-packages" not in str(file):
             return False
         path = Path(file).resolve()
         return self._directory in path.parents and "-packages" not in str(path.relative_to(self._directory))

@@ -17,7 +17,7 @@ from rashomon.harness.history.operation_errors import ENDED, OVERRUN, OperationE
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.executables import clients, http_requests, shared_state
+from rashomon.harness.systems.executables import clients
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import OperationFormat, parse_response, response_seconds
 from rashomon.node.machine import Operation
@@ -105,7 +105,7 @@ class ClientSession:
 class ClientRunner:
     """The process that runs the client class on one machine, and its idle sessions."""
 
-    def __init__(self, machine: ServerMachine, system: ExternalSystem, replicas: Sequence[str], emulation: int) -> None:
+    def __init__(self, machine: ServerMachine, system: ExternalSystem, replicas: Sequence[str]) -> None:
         self._machine = machine
         self._system = system
         self._output = bytearray()
@@ -113,12 +113,6 @@ class ClientRunner:
         """By the name of the client and the replica."""
         python, *arguments = system.client_command
         variables = {"REPLICAS": " ".join(replicas), **system.client_variables}
-        if emulation == 1:
-            variables[shared_state.FIRST_EMULATION] = "1"
-        if emulation < 3 and system.http:
-            variables[http_requests.ALWAYS_JSON] = "1"
-        if emulation < 4 and system.http:
-            variables[http_requests.FAILS_AFTER_REDIRECT] = "1"
         self._program = machine.start([python, clients.__file__, _SOCKET_NAME, *arguments], variables, self._add_output)
 
     def _add_output(self, data: bytes) -> None:

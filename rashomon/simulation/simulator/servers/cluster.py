@@ -52,8 +52,8 @@ class ServerCluster(BaseCluster):
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self._is_changing_members = False
         self._deaths: list[Death] = []
-        self.clients = ClientRunner(site.machines[CLIENT], system, self.replicas, site.emulation)
-        prober = ClientRunner(site.machines[HARNESS], system, self.replicas, site.emulation)
+        self.clients = ClientRunner(site.machines[CLIENT], system, self.replicas)
+        prober = ClientRunner(site.machines[HARNESS], system, self.replicas)
         system.poller = StatusPoller(site, prober, system, host.replicas)
 
     def start(self) -> None:

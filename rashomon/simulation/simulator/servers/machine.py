@@ -10,7 +10,6 @@ from pathlib import Path
 
 from rashomon.faults.cluster import BLOCKING_MODES
 from rashomon.faults.schedule import subseed
-from rashomon.harness.spec.simulation import SERVER_EMULATION
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.simulation.node_processes.process import Launch, OnOutput, VirtualTimeUnavailable
 from rashomon.simulation.simulator.servers import environment
@@ -23,7 +22,7 @@ from rashomon.simulation.virtual_time.file_view import VIRTUAL_RUN_DIRECTORY, Fi
 from rashomon.simulation.virtual_time.host import HostDisk, NetworkSocket, ProgramHost
 from rashomon.simulation.virtual_time.overlay import FileOverlay
 from rashomon.simulation.virtual_time.server.process import ServerProcess
-from rashomon.simulation.virtual_time.server.table import CALLS_BY_EMULATION
+from rashomon.simulation.virtual_time.server.table import SERVER_CALLS
 
 _EXIT_NOT_FOUND = 127
 
@@ -39,18 +38,13 @@ class Site:
         root: Path,
         cleanup: ExitStack,
         *,
-        emulation: int = SERVER_EMULATION,
-        combines_link_faults: bool = True,
         audit: Audit | None = None,
         interrupt: threading.Event | None = None,
     ) -> None:
         self.world = world
         world.network.carries_packets = True
-        if combines_link_faults:  # the packets that a reset spares are subject to the other faults
-            world.network.cutting_modes = BLOCKING_MODES
+        world.network.cutting_modes = BLOCKING_MODES  # the packets that a reset spares are subject to the other faults
         self.root = root
-        self.emulation = emulation
-        """See `RunSpec.server_emulation`."""
         self.audit = audit
         self.interrupt = interrupt or threading.Event()
         self.failure: VirtualTimeUnavailable | None = None
@@ -63,8 +57,11 @@ class Site:
         self.overlay = FileOverlay(root, self.inodes.add_copy)
         self.names_by_address = {f"10.0.0.{number}": name for number, name in enumerate(names, 1)}
         self.stacks_by_address: dict[str, NetworkStack] = {}
-        self.shared_mounts = {VIRTUAL_RUN_DIRECTORY: root} if emulation > 1 else {}
-        self.shared_mounts |= {"/rashomon-shared": root / "shared", **environment.shell_safe_mounts(system)}
+        self.shared_mounts = {
+            VIRTUAL_RUN_DIRECTORY: root,
+            "/rashomon-shared": root / "shared",
+            **environment.shell_safe_mounts(system),
+        }
         self.needed_paths = environment.needed_paths(system, self.variables)
         self.machines: dict[str, ServerMachine] = {}
         for address, name in self.names_by_address.items():
@@ -144,9 +141,7 @@ class ServerMachine:
         )
         host = ProgramHost(self.network, self._files, disk, user_id, site.world.settings.cpus)
         try:
-            program.process = ServerProcess(
-                launch, self._loop.now, host, site.audit, CALLS_BY_EMULATION[site.emulation]
-            )
+            program.process = ServerProcess(launch, self._loop.now, host, site.audit, SERVER_CALLS)
         except VirtualTimeUnavailable as error:
             site.fail(self.name, error)
         except (FileNotFoundError, PermissionError) as error:

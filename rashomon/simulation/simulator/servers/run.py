@@ -90,8 +90,6 @@ class _ServerSimulation(Simulation):
             names,
             record.data.resolve(),
             cleanup,
-            emulation=spec.server_emulation,
-            combines_link_faults=spec.combines_link_faults,
             audit=audit,
             interrupt=controls.interrupt,
         )

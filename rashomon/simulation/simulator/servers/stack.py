@@ -94,10 +94,9 @@ class Route:
         return None if self.direction is None else self._world.network.response_loss(self.direction.link, name)
 
     def send(self, kind: str, size: int, deliver: Callable[[], object]) -> None:
-        """Send a packet with `size` bytes of data. The mode `reset` lets it pass, since it affects only some TCP packets."""
+        """Send a packet with `size` bytes of data."""
         passes_cut = self.condition.mode is Mode.DROP and not self.is_cut and kind in _ACKNOWLEDGMENTS
-        passes_reset = self.condition.mode is Mode.RESET and Mode.RESET in self._world.network.cutting_modes
-        if self.direction is None or passes_reset or passes_cut:
+        if self.direction is None or passes_cut:
             self._world.loop.call_later(self.delay_ns, deliver)
             return
         text = b'{"type":"%b","port":%d,"bytes":%d}' % (kind.encode(), self._port, size)

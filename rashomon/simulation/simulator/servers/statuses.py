@@ -33,7 +33,7 @@ class StatusPoller:
         self.runner = runner
         self.errors: dict[str, str] = {}
         """Why the last request to each replica has failed."""
-        self.is_eager = site.emulation == 1
+        self.is_eager = False
         """Whether no poll is skipped, and each asks for the members too. That costs as much as a workload."""
         self._steady_skips = 3 if site.world.settings.cpus == 1 else 1
         """The number of polls that are skipped after an unchanged status. A run with one CPU favors speed."""

@@ -49,7 +49,7 @@ def _sleep_for(call: SystemCall, duration_ns: int, remainder_address: int, delay
 
 def _sched_yield(call: SystemCall) -> WaitingResult:
     """Let all other ready threads run, and a moment pass."""
-    if call.program.host is not None:  # stored runs of Maelstrom programs must keep their times
+    if call.program.host is not None:  # a server
         # MariaDB measures the clock's resolution by comparing pairs of readings. All delays are multiples of two readings, so
         # without this extra reading, every tick could fall between two pairs.
         call.program.clock.read(wall_clock=False)

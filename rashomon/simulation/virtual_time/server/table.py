@@ -58,25 +58,19 @@ _HANDLERS: dict[int, CallHandler] = {
     **metadata.HANDLERS,
     **sockets.HANDLERS,
     **storage.HANDLERS,
+    **go_shortcuts.HANDLERS,
+    **dict.fromkeys((Syscall.FCHMOD, Syscall.FSETXATTR, Syscall.FREMOVEXATTR), metadata.change_attributes),
     **dict.fromkeys(_DENIED, table.deny),
     **dict.fromkeys(_UNSUPPORTED, table.unsupported),
     **dict.fromkeys(_FORBIDDEN, lambda _: -errno.EPERM),
 }
 
-_FIRST_CALLS = table.PROGRAM_CALLS.extended(
+SERVER_CALLS = table.PROGRAM_CALLS.extended(
     _HANDLERS,
     absent=_ABSENT,
     conditional={
         Syscall.IOCTL: (_ioctl, [interfaces.SOCKET_IOCTLS, *(ArgumentTest(1, request) for request in _CHATTR)]),
         Syscall.FCNTL: (_fcntl, [*storage.WAITING_LOCKS, *(ArgumentTest(1, command) for command in _SET_OWNER)]),
+        **go_shortcuts.CONDITIONAL,
     },
 )
-
-_LATER_HANDLERS: dict[int, CallHandler] = {
-    **go_shortcuts.HANDLERS,
-    **dict.fromkeys((Syscall.FCHMOD, Syscall.FSETXATTR, Syscall.FREMOVEXATTR), metadata.change_attributes),
-}
-
-_LATER_CALLS = _FIRST_CALLS.extended(_LATER_HANDLERS, (), go_shortcuts.CONDITIONAL)
-CALLS_BY_EMULATION = {1: _FIRST_CALLS, 2: _LATER_CALLS, 3: _LATER_CALLS, 4: _LATER_CALLS}
-"""The calls for each value of `RunSpec.server_emulation`. Preemption counts stops, so a stored run needs its own table."""

@@ -228,11 +228,9 @@ def test_the_check_in_virtual_time_finds_a_client_that_resends_writes(tmp_path: 
     assert "check the client first" in bug
 
 
-def test_a_stored_run_keeps_its_layout(tmp_path: Path) -> None:
-    new = load(tmp_path, {"setup": "true", "prepare": "echo $PWD $SHARED"}, replicas=1)
-    stored = RunSpec.model_validate(new.model_dump(exclude={"server_emulation"}))
-    assert simulate(new, until_ns=0).logs["n1"][0].endswith(" /rashomon-run/n1 /rashomon-run/shared")
-    assert simulate(stored, until_ns=0).logs["n1"][0].endswith(" /rashomon-node /rashomon-shared")
+def test_all_machines_see_the_directories_of_the_run(tmp_path: Path) -> None:
+    spec = load(tmp_path, {"setup": "true", "prepare": "echo $PWD $SHARED"}, replicas=1)
+    assert simulate(spec, until_ns=0).logs["n1"][0].endswith(" /rashomon-run/n1 /rashomon-run/shared")
 
 
 def test_a_start_that_times_out_says_how_far_each_replica_got(tmp_path: Path) -> None:
