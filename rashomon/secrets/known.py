@@ -17,9 +17,11 @@ MIN_SECRET_LENGTH = 6
 """A shorter secret is hidden only as a whole word, because other words and numbers contain it by chance."""
 _MIN_WORD_LENGTH = 3
 """A shorter secret is hidden only in its place."""
-_MAY_MARK_PASSWORD = re.compile(
-    r"(?i)pass|pw|auth|secret|token|identified|user(list| add)|:[^\s:@]*@|>\S|:\*:|\s-[apuw]|loginmodule|admins/|sqlplus"
-)
+PASSWORD_MARKERS = (
+    "pass", "pw", "auth", "secret", "token", "identified", "user(?:list| add)", r":[^\s:@]*@", r">\S", r":\*:",
+    r"-[apuw](?<=\s..)", "loginmodule", "admins/", "sqlplus",
+)  # fmt: skip
+_MAY_MARK_PASSWORD = re.compile("|".join(PASSWORD_MARKERS), re.IGNORECASE)
 """Saves the parsing of most lines of a log, which may all have a password such as `postgres` as a name."""
 
 
@@ -52,22 +54,23 @@ class KnownSecrets:
         return re.compile(rf"{before}(?:{_any_of(short)})(?![^\W_]|\.\d)") if short else None
 
     @cached_property
-    def _indistinct_values(self) -> frozenset[str]:
+    def indistinct_values(self) -> frozenset[str]:
+        """The passwords that are hidden only in their places."""
         return frozenset(value for value in self.values if not self.is_distinctive(value))
 
     def spans(self, text: str) -> Iterator[tuple[int, int]]:
         """Yield the start and the end of each secret in a text."""
         for pattern in filter(None, [self.long_pattern, self._short_pattern]):
             yield from (match.span() for match in pattern.finditer(text))
-        if any(value in text for value in self._indistinct_values) and _MAY_MARK_PASSWORD.search(text):
+        if any(value in text for value in self.indistinct_values) and _MAY_MARK_PASSWORD.search(text):
             places = places_in_script(text)
-            yield from ((place.start, place.end) for place in places if place.value in self._indistinct_values)
+            yield from ((place.start, place.end) for place in places if place.value in self.indistinct_values)
 
     def fragments(self, text: str) -> Iterator[tuple[int, int]]:
         """Yield the parts of secrets that remain where a text has been shortened."""
         for ellipsis in re.finditer(r"…|\.\.\.", text):
             start, end = ellipsis.span()
-            for value in self.values - self._indistinct_values:
+            for value in self.values - self.indistinct_values:
                 for length in range(_MIN_WORD_LENGTH, len(value)):
                     if text.endswith(value[:length], 0, start):
                         yield start - length, start

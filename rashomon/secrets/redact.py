@@ -11,11 +11,13 @@ import re
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from functools import lru_cache
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, BinaryIO, NamedTuple
 
 from rashomon.secrets.known import MIN_SECRET_LENGTH, KnownSecrets, spellings
+from rashomon.secrets.log_search import LogSearch
 from rashomon.secrets.names import can_be_secret, is_secret_name
 from rashomon.secrets.text import HIDDEN, hide_spans, places_in_text
 
@@ -26,6 +28,8 @@ _MALFORMED_URL = re.compile(
 for a password.
 """
 _MALFORMED_PARAMETER = re.compile(r"(?<=[?&; ])(\w+)=(\S+)")
+_BLOCK_BYTES = 2**18
+_MAX_SHAPES = 2**14
 
 
 class _Knowledge:
@@ -224,11 +228,33 @@ def copy_redacted(source: Path, target: Path, max_bytes: int | None = None) -> N
     """
     with source.open("rb") as log, target.open("wb") as copy:
         size = os.fstat(log.fileno()).st_size
-        lines = _lines_until(log, size)
-        if max_bytes is not None and size > max_bytes:
-            lines = iter(without_middle(log, size, max_bytes).splitlines(keepends=True))
-        for line in lines:
-            copy.write(redact(line.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape"))
+        is_too_long = max_bytes is not None and size > max_bytes
+        blocks = [without_middle(log, size, max_bytes or 0)] if is_too_long else _blocks_until(log, size)
+        copy.writelines(_redact_blocks(blocks))
+
+
+def _redact_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the parts of a log in which each line is redacted. Only the lines that `LogSearch` finds are parsed."""
+    search = LogSearch(known_secrets(), learned_secrets().issued)
+    is_harmless = lru_cache(_MAX_SHAPES)(lambda shape: _redact_line(shape) == shape)
+    for block in blocks:
+        with_known = search.lines_with_known_secrets(block)
+        shapes: set[bytes] = set()
+        copied = 0
+        for start in sorted(with_known | search.lines_with_places(block)):
+            line = block[start : block.find(b"\n", start) + 1 or None]
+            shape = search.shape(line)
+            is_repeated = shape in shapes  # otherwise, parsing the shape would only double the work
+            shapes.add(shape)
+            if start in with_known or not (is_repeated and is_harmless(shape)):
+                yield block[copied:start]
+                yield _redact_line(line)
+                copied = start + len(line)
+        yield block[copied:]
+
+
+def _redact_line(line: bytes) -> bytes:
+    return redact(line.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape")
 
 
 def without_middle(log: BinaryIO, size: int, max_bytes: int) -> bytes:
@@ -239,10 +265,11 @@ def without_middle(log: BinaryIO, size: int, max_bytes: int) -> bytes:
     return b"%s\n... %d bytes omitted ...\n%s" % (beginning, size - len(beginning) - len(end), end)
 
 
-def _lines_until(log: BinaryIO, size: int) -> Iterator[bytes]:
-    while size > 0 and (line := log.readline()):
-        size -= len(line)
-        yield line
+def _blocks_until(log: BinaryIO, size: int) -> Iterator[bytes]:
+    """Yield blocks of whole lines, up to the line that contains the last of `size` bytes."""
+    while size > 0 and (block := log.read(min(size, _BLOCK_BYTES) - 1) + log.readline()):
+        size -= len(block)
+        yield block
 
 
 def redact_file(path: Path) -> None:

@@ -73,6 +73,17 @@ def places_in_text(text: str, *, is_prose: bool = True) -> Iterator[SecretPlace]
     """Yield the places of secrets. In prose, a plain word after a colon is none, as in `invalid token: expired`."""
     if not _MAY_HAVE_PLACE.search(text.lower()):
         return
+    yield from named_places(text, is_prose=is_prose)
+    for pattern, name in _NAME_BY_PATTERN.items():
+        yield from places_of(pattern, text, name)
+    for module in _JAAS_MODULE.finditer(text):
+        yield from (place.moved(module.start()) for place in places_of(_JAAS_USER, module[0], "password"))
+    for insert in _INSERT.finditer(text):
+        yield from _inserted_passwords(insert)
+
+
+def named_places(text: str, *, is_prose: bool) -> Iterator[SecretPlace]:
+    """Yield the places that follow a secret name and a sign, as in `password=VALUE`."""
     for match in _NAME.finditer(text):
         if not is_secret_name(match["name"]):
             continue
@@ -85,12 +96,11 @@ def places_in_text(text: str, *, is_prose: bool = True) -> Iterator[SecretPlace]
             is_image = match["sign"] == ":" and not match["quote"] and _IMAGE_TAG.fullmatch(place.value)
             if not (is_image or "_variables: {" in before or (is_prose and _is_sentence(text, match, place))):
                 yield place
-    for pattern, name in _NAME_BY_PATTERN.items():
-        yield from places_of(pattern, text, name)
-    for module in _JAAS_MODULE.finditer(text):
-        yield from (place.moved(module.start()) for place in places_of(_JAAS_USER, module[0], "password"))
-    for insert in _INSERT.finditer(text):
-        yield from _inserted_passwords(insert)
+
+
+def has_secret_name(text: str) -> bool:
+    """Return whether a text has a secret name before a sign such as `=`."""
+    return any(is_secret_name(match["name"]) for match in _NAME.finditer(text))
 
 
 def array_elements(array: re.Match[str]) -> str:
