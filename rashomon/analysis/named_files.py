@@ -13,11 +13,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.analysis.secrets import Secrets, looks_random
+from rashomon.analysis.secrets import Secrets
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.files import is_code
 from rashomon.harness.runs.product_version import VERSION_NUMBER
 from rashomon.harness.systems.start_lines.env_file import ENV_FILE, read_env_file
+from rashomon.secrets.names import RANDOM_WORD
 from rashomon.secrets.redact import redact_known
 from rashomon.secrets.set_up import CONFIGURATION, existing_files, learn_description
 
@@ -95,7 +96,7 @@ def _without_syntax(name: str, settings: str) -> str:
 
 def _is_unusual(word: str) -> bool:
     """Return whether a word is more than names, numbers and units with the punctuation of paths and addresses."""
-    return looks_random(word) or not all(map(_ORDINARY_PART.fullmatch, _SEPARATORS.split(word)))
+    return bool(RANDOM_WORD.search(word)) or not all(map(_ORDINARY_PART.fullmatch, _SEPARATORS.split(word)))
 
 
 def _unmarked_secrets(name: str, content: str) -> Iterator[str]:

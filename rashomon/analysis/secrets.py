@@ -9,21 +9,10 @@ from contextlib import suppress
 
 from rashomon.secrets.command_lines import places_in_script
 from rashomon.secrets.known import KnownSecrets
-from rashomon.secrets.names import can_be_secret
+from rashomon.secrets.names import RANDOM_WORD, can_be_secret
 from rashomon.secrets.redact import known_secrets, redact
 from rashomon.secrets.text import hide_spans
 from rashomon.secrets.variables import UnclearSecret, with_variables
-
-_RANDOM_WORD = re.compile(
-    r"(?<![A-Za-z0-9])(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
-    r"|[A-Za-z0-9+/]{20,200}={1,2}(?![\w/])"
-    r"|(?!0x)(?=(?:[A-Za-z]*\d){2})(?=(?:\d*[A-Za-z]){2})[A-Za-z0-9]{16,}"
-    r"|(?=(?:[a-z0-9]*[A-Z]){8})(?=(?:[A-Z0-9]*[a-z]){4})(?![A-Za-z]*[a-z]{6})[A-Za-z0-9]{20,})"
-)
-
-
-def looks_random(text: str) -> bool:
-    return bool(_RANDOM_WORD.search(text))
 
 
 class Secrets:
@@ -41,7 +30,7 @@ class Secrets:
     def hide(self, text: str) -> str:
         """Redact a text, and also hide the suspected values, random words, and the user's home directory."""
         text = redact(text)
-        random = (word.span() for word in _RANDOM_WORD.finditer(text) if word[0] not in known_secrets().names)
+        random = (word.span() for word in RANDOM_WORD.finditer(text) if word[0] not in known_secrets().names)
         fragments = [*known_secrets().fragments(text), *self._suspected.fragments(text)]
         return self._home.sub("~/", hide_spans(text, [*random, *self._suspected.spans(text), *fragments]))
 

@@ -8,6 +8,13 @@ from functools import lru_cache
 NAME_PART = r"pass|phrase|pw|pin|secret|token|cred|auth|cookie|jwt|hmac|salt|psk|sig|community|encrypt|key|bearer"
 """Every secret name contains one of these, so a text without them need not be searched for names."""
 VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{(\w+)(?::?\?[^}]*|:?[-=](?P<default>[^}]*))?\})")
+RANDOM_WORD = re.compile(
+    r"(?<![A-Za-z0-9])(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
+    r"|[A-Za-z0-9+/]{20,200}={1,2}(?![\w/])"
+    r"|(?!0x)(?=(?:[A-Za-z]*\d){2})(?=(?:\d*[A-Za-z]){2})[A-Za-z0-9]{16,}"
+    r"|(?=(?:[a-z0-9]*[A-Z]){8})(?=(?:[A-Z0-9]*[a-z]){4})(?![A-Za-z]*[a-z]{6})[A-Za-z0-9]{20,})"
+)
+"""Matches a word that may be a generated key or token."""
 
 _WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _PASSWORD = re.compile(r"passw|passcode|phrase$|(?<!by)(?<!com)(?<!proxy_)pass$|_pass_|pwd(_|$)|pw$|(^|_)pin$")

@@ -14,7 +14,7 @@ from urllib.parse import unquote
 import yaml
 
 from rashomon.secrets.command_lines import places_in_script
-from rashomon.secrets.names import VARIABLE, can_be_secret, is_any_key_name, is_secret_name
+from rashomon.secrets.names import RANDOM_WORD, VARIABLE, can_be_secret, is_any_key_name, is_secret_name
 from rashomon.secrets.redact import (
     also_redact,
     holds_secret,
@@ -45,6 +45,9 @@ _COMMENT = re.compile(r"(?<=#) .*")
 _SCRIPT = re.compile(r"(\.(sh|bash|sql|env|txt|acl))?")
 _SHELL = re.compile(r"#!.*\b(ba|da|z)?sh\b")
 _KEY_FILE = re.compile(r"pass|pw|secret|token|key(file)?$|cookie|userlist", re.IGNORECASE)
+_LONE_WORD = re.compile(r'\s*"?([^\s":=(]+=*)"?\s*')
+_BASE64_WORD = re.compile(r"[\w+/-]{22,}")
+_BYTES_AS_NUMBERS = re.compile(r"(?:\b(?:0x\w\w|\d{1,3}),\s*){15}|(?:\\x\w\w){8}")
 _ACCOUNTS = re.compile(r"(admin|user|account|login|password|token|credential)s", re.IGNORECASE)
 """Matches the heading of a section whose settings may be names with their passwords."""
 _NAME_KEY = r"(?i:user(?:name)?|role|db(?:name)?|database|image|host(?:name)?|name|uuid|cluster.id)"
@@ -95,12 +98,27 @@ def learn_files(text: str, here: Path, others: Iterable[str] = ()) -> dict[Path,
 
 def copy_without_secrets(source: Path, target: Path) -> None:
     """Copy a file of a set-up, with `***` for its secrets. Raises `OSError`."""
-    _learn_file(source, _read(source))
-    text = source.read_bytes().decode("utf-8", "surrogateescape")
-    if "\0" not in text:
-        text = redact_known(_COMMENT.sub(lambda comment: _without_places(comment[0]), text))
-    target.write_bytes(text.encode("utf-8", "surrogateescape"))
+    target.write_bytes(_without_secrets(source).encode("utf-8", "surrogateescape"))
     shutil.copymode(source, target)
+
+
+def may_hold_key(path: Path) -> bool:
+    """Return whether a file is binary, is a single word, or still has what may be a key when its secrets are hidden."""
+    text = _without_secrets(path)
+    if re.search("[\0\udc80-\udcff]", text):
+        return True
+    words = [
+        re.sub("[_+/-]", "", word) for word in _BASE64_WORD.findall(text) if not (word.islower() or word.isupper())
+    ]
+    return bool(
+        _LONE_WORD.fullmatch(text) or _BYTES_AS_NUMBERS.search(text) or any(map(RANDOM_WORD.search, [text, *words]))
+    )
+
+
+def _without_secrets(path: Path) -> str:
+    _learn_file(path, _read(path))
+    text = path.read_bytes().decode("utf-8", "surrogateescape")
+    return redact_known(_COMMENT.sub(lambda comment: _without_places(comment[0]), text))
 
 
 def _without_places(comment: str) -> str:
@@ -206,6 +224,8 @@ def _read(path: Path) -> str:
 
 
 def _learn_file(path: Path, content: str) -> None:
+    if (word := _LONE_WORD.fullmatch(content)) and (_KEY_FILE.search(path.name) or RANDOM_WORD.search(word[1])):
+        learn_secrets([word[1]] if can_be_secret(word[1]) else [])
     if path.suffix in (".yaml", ".yml", ".json"):
         with suppress(yaml.YAMLError, ValueError, RecursionError):
             learn_data(list(yaml.safe_load_all(content)))

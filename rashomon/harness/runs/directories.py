@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import threading
@@ -12,14 +13,19 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from rashomon.harness.errors import RunFailed
+from rashomon.harness.files import is_code
 from rashomon.harness.runs.known_commands import remember_command, remember_database, remember_scripts
 from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external_loader import BadDescription, load_external_system
-from rashomon.secrets.set_up import copy_without_secrets
+from rashomon.secrets.set_up import CONFIGURATION, copy_without_secrets, may_hold_key
 
+HASHES = "SHA256SUMS"
 _REFERENCED_FILE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
 _MAX_COPIED_FILE_BYTES = 1_000_000
+_MIN_HASHED_BYTES = 32
+"""A shorter file may hold a password, which could be guessed from its hash."""
+_MAX_HASHED_BYTES = 256 * 2**20
 _MAX_NAME_LENGTH = 80
 
 
@@ -41,8 +47,8 @@ def recordings_of(description: Path) -> list[Path]:
 def save_system(spec: RunSpec, directory: Path) -> None:
     """Copy an external system's description and client into a directory. Do nothing for other systems.
 
-    Files of up to 1 MB are copied too, if the scripts refer to them and they are in the same directory as the
-    description. Recordings are never copied, because they hold passwords. The copies have `***` for their secrets.
+    The code and configuration that it refers to in its own directory are copied too. The copies have `***` for their secrets.
+    Any other file may be a key or hold passwords, like a recording, so it only gets a line in `HASHES`.
     """
     remember_database(spec.system.name)
     remember_command(spec.system.command)
@@ -51,15 +57,33 @@ def save_system(spec: RunSpec, directory: Path) -> None:
         return
     directory.mkdir(exist_ok=True)
     recordings = {file.resolve() for file in recordings_of(description)}
-    referenced = [
-        file
-        for file in referenced_files(description)
-        if file.parent == description.parent and file.is_file() and file.resolve() not in recordings
-    ]
-    for file in files_of_system(description) + [
-        path for path in referenced if path.stat().st_size <= _MAX_COPIED_FILE_BYTES
-    ]:
+    copied = files_of_system(description)
+    hashes = []
+    for file in filter(Path.is_file, referenced_files(description)):
+        if file.parent == description.parent and file.resolve() not in recordings and _may_be_shared(file):
+            copied.append(file)
+        elif file not in copied:
+            hashes.append(_hash_line(file, os.path.relpath(file, description.parent)))
+    for file in copied:
         copy_without_secrets(file, directory / file.name)
+    if hashes:
+        (directory / HASHES).write_text("".join(hashes), "utf-8", "surrogateescape")
+
+
+def _may_be_shared(file: Path) -> bool:
+    """Return whether a file is small, is source code or configuration, and has nothing left that may be a key."""
+    if file.stat().st_size > _MAX_COPIED_FILE_BYTES:
+        return False
+    has_known_suffix = file.suffix and (is_code(file) or CONFIGURATION.fullmatch(file.suffix) or file.suffix == ".sql")
+    return bool(has_known_suffix or file.read_bytes().startswith(b"#!")) and not may_hold_key(file)
+
+
+def _hash_line(file: Path, name: str) -> str:
+    """Return a file's line in the format of `sha256sum`."""
+    if not _MIN_HASHED_BYTES <= file.stat().st_size <= _MAX_HASHED_BYTES or not os.access(file, os.R_OK):
+        return f"# no hash: {name}\n"
+    with file.open("rb") as content:
+        return f"{hashlib.file_digest(content, 'sha256').hexdigest()}  {name}\n"
 
 
 def make_run_directory(results: Path, spec: RunSpec) -> Path:

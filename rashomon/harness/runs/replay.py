@@ -42,6 +42,7 @@ from rashomon.harness.history.events import (
 from rashomon.harness.history.faults import fault_step_times
 from rashomon.harness.history.values import plain_text
 from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.runs.directories import HASHES
 from rashomon.harness.runs.known_commands import (
     is_known_description,
     is_unknown_command,
@@ -158,7 +159,8 @@ def check_replayable(directory: Path, trust: bool) -> None:
     if system is not None and not system.exists():
         raise BadInput(
             f"{directory}: the system description {system} no longer exists. The run has copies of its files in "
-            f"{directory / 'system'}: review them, copy them to {system.parent}, and repeat this command"
+            f"{directory / 'system'}: review them, copy them to {system.parent}, fill in the secrets that are shown "
+            f"as ***, add your own version of any file that {HASHES} lists, and repeat this command"
         )
     if not trust and is_unknown_database(spec.system.name):
         raise BadInput(
