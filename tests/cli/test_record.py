@@ -119,4 +119,4 @@ def test_a_recording_identifies_a_search_but_is_not_copied():
         fingerprints.append(new_state(subjects_of(Path("plan.yaml")), 1).fingerprint)
     assert fingerprints[0] == fingerprints[1] != fingerprints[2]
     save_system(load_campaign(Path("plan.yaml"))[0], Path("copy"))
-    assert {path.name for path in Path("copy").iterdir()} == {"store.yaml", "compose.yaml"}
+    assert {path.name for path in Path("copy").iterdir()} == {"store.yaml", "compose.yaml", "SHA256SUMS"}

@@ -58,6 +58,7 @@ VALUES = [
 ]
 PLACES = [
     "redis://:{}@n1",
+    "https://ann:{},b@n1",
     "ann:{}@tcp(n1)/db",
     "ann:{}@10.0.0.1",
     "CREATE USER a IDENTIFIED WITH x BY '{}'",
