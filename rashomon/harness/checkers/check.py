@@ -188,7 +188,8 @@ class _HistoryCheck:
         else:
             has_transactions, history = look_for_transactions(_iterable(history))
         if level := self._level(lambda: has_transactions):
-            return check_list(history, level, self.limits, self.initial)
+            is_run = isinstance(history, PairedOperations) and history.is_from_run
+            return check_list(history, level, self.limits, self.initial, starts_empty=self.is_literal or is_run)
         record = history if isinstance(history, PairedOperations) else record_from(history)
         result = replace(self, limits=starting_now(self.limits))._of_record(record, "the history", _locate_event)
         return result if record.has_times else name_positions(result)
@@ -225,7 +226,10 @@ class _HistoryCheck:
         required = settings.consistency_models if self.model == AUTO else ()
         if len(required) == 1 and required[0] in ISOLATION_LEVELS:
             level = required[0]
-        read_and_check = partial(check_file, reader, level, self.limits, progress.report_operations, self.initial)
+        starts_empty = self.is_literal or is_history_of_maelstrom(reader.path) or is_history_of_run(reader.path)
+        read_and_check = partial(
+            check_file, reader, level, self.limits, progress.report_operations, self.initial, starts_empty=starts_empty
+        )
         result = check_truncated_file(reader, read_and_check) if reader.may_be_truncated else read_and_check(True)
         if is_history_of_maelstrom(reader.path):
             return add_maelstrom_remarks(result)
@@ -334,7 +338,9 @@ class _HistoryCheck:
             result = other_readings.doubt_initial_value(
                 result,
                 record,
-                lambda value: run_checker(record, _make_model(type(model), value, None), verdict_only=True),
+                lambda reading, value: run_checker(
+                    reading, model if value is None else _make_model(type(model), value, None), verdict_only=True
+                ),
             )
         return other_readings.doubt_final_reads(result)
 

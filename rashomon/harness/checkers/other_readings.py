@@ -2,7 +2,7 @@
 
     recorded                                        second reading               decided by
     a read or a dequeue fails with `not found`      it returned null             --means
-    a read returns `NOT_FOUND`                      it returned null             --means
+    a read returns `NOT_FOUND` or false             it returned null             --means
     a change returns `READONLY`                     it failed                    --means
     a read in a Jepsen history returns `nil`        its result is unknown        --nil-is-unknown
     a value is read before any write to its key     it is the initial value      --initial
@@ -176,16 +176,18 @@ def _unusual_results(record: PairedOperations) -> list[HistoryOperation]:
         if operation.result is not None
         and (
             may_stand_for_null(operation.result)
+            or operation.result is False
+            or (operation.f in TAKES_ELEMENT and not operation.result)
             if operation.f in RETURNS_VALUE
             else operation.f in UPDATES and operation.result != operation.value and may_be_refusal(operation.result)
         )
     ]
     changes = [other for other in record.with_failed() if other.f not in RETURNS_VALUE] if unusual else []
-    written = {change.value for change in changes if type(change.value) in (str, int)}
+    written = {canonical(change.value) for change in changes}
     appended = {change.value for change in changes if change.f == "append" and type(change.value) is str} - {""}
 
     def is_data(result: Any) -> bool:
-        return result in written or any(part in str(result) for part in appended)
+        return canonical(result) in written or any(part in str(result) for part in appended)
 
     return [operation for operation in unusual if operation.f in UPDATES or not is_data(operation.result)]
 
@@ -207,21 +209,43 @@ def doubt_nil_reads(result: CheckResult, record: PairedOperations, check: _Check
 
 
 def doubt_initial_value(
-    result: CheckResult, record: PairedOperations, check_from: Callable[[Any], CheckResult]
+    result: CheckResult, record: PairedOperations, check_from: Callable[[PairedOperations, Any], CheckResult]
 ) -> CheckResult:
     """Reconsider a violation, since the keys may not have started empty. `check_from` takes an initial value."""
-    value = _value_before_writes(record)
-    if value is None or check_from(value).verdict == "violation":
+    value_by_key = _values_before_writes(record)
+    if not value_by_key:
         return result
-    return undecided(
-        result,
+    value = next(iter(value_by_key.values()))
+    if check_from(record, value).verdict != "violation":
+        return undecided(result, describe_initial_value(value))
+    operations_by_value: dict[Hashable, list[HistoryOperation]] = {}
+    for operation in record.operations:
+        operations_by_value.setdefault(canonical(value_by_key.get(operation.key)), []).append(operation)
+    for operations in operations_by_value.values():
+        if (
+            check_from(replace(record, operations=operations), value_by_key.get(operations[0].key)).verdict
+            == "violation"
+        ):
+            return result
+    return undecided(result, describe_initial_values(value_by_key))
+
+
+def describe_initial_value(value: Any) -> str:
+    return (
         f"the history has no violation if every key starts with the value {show(value)}: add --initial "
-        f"{shlex.quote(json.dumps(value))} if it does, or --literal if the keys start empty",
+        f"{shlex.quote(json.dumps(value))} if it does, or --literal if the keys start empty"
     )
 
 
-def _value_before_writes(record: PairedOperations) -> Any:
-    """Return a value that was seen before its key was changed, and before any client tried to write it, or None.
+def describe_initial_values(value_by_key: Mapping[str, Any]) -> str:
+    return (
+        f"the history has no violation if the keys start with the values {show(value_by_key)}: begin the history with "
+        "writes of these values if they do, or add --literal if the keys start empty"
+    )
+
+
+def _values_before_writes(record: PairedOperations) -> dict[str, Any]:
+    """Return for each key a value that was seen before the key was changed, and before any client tried to write it.
 
     A failed write explains its value better than an initial value does, unless that is a usual default such as 0.
     """
@@ -234,6 +258,7 @@ def _value_before_writes(record: PairedOperations) -> Any:
         if operation.type == "ok" and operation.f not in READS and operation.result is not False:
             changed_at = changed_at_by_key.get(operation.key, math.inf)
             changed_at_by_key[operation.key] = min(end_of(operation), changed_at)
+    value_by_key: dict[str, Any] = {}
     for operation in sorted(record.operations, key=end_of):
         if operation.type != "ok" or operation.began > changed_at_by_key.get(operation.key, math.inf):
             continue
@@ -241,8 +266,8 @@ def _value_before_writes(record: PairedOperations) -> Any:
         value = operation.value[0] if is_swap else operation.result if operation.f in READS else None
         called_at = called_at_by_write.get((operation.key, canonical(value)), math.inf)
         if value is not None and called_at > end_of(operation):
-            return value
-    return None
+            value_by_key.setdefault(operation.key, value)
+    return value_by_key
 
 
 def doubt_final_reads(result: CheckResult) -> CheckResult:

@@ -228,7 +228,7 @@ def test_too_many_choices_are_undecided_and_advice_is_given(monkeypatch: pytest.
 
 def test_registers_may_have_an_initial_value() -> None:
     history = events("x~0 x:1 | x~1")
-    assert "`rashomon check --initial 0`" in check(history).findings[0].sentence
+    assert "add --initial 0 " in check(history).sentence
     assert check(history, initial=0).statistics["strongest"] == ["strict-serializable"]
     with pytest.raises(
         BadInput, check=message_matches(snapshot('0 is written to "x" \\(event 3\\), but is also its initial value'))

@@ -78,7 +78,7 @@ def test_the_sentence_names_the_replicas() -> None:
 
 
 def test_an_initial_value_is_suggested_only_if_none_was_given() -> None:
-    assert "--initial" in check(events("x~7"), "serializable").findings[0].sentence
+    assert "--initial" in check(events("x~7"), "serializable", literal=True).findings[0].sentence
     assert "--initial" not in check(events("x~0 | x~"), "serializable", initial=0).findings[0].sentence
 
 

@@ -194,3 +194,62 @@ def test_rounded_times_matter_only_if_real_time_does() -> None:
 def test_the_limits_of_queue_histories_are_named(tmp_path: Path, model: str, message: str) -> None:
     with pytest.raises(BadInput, match=message):
         check_rows(tmp_path, "enqueue,1", "drain,,[1]", model=model)
+
+
+@pytest.mark.parametrize("nothing", ["false", "0", "[]", "{}"])
+def test_an_empty_value_may_stand_for_an_empty_stack(tmp_path: Path, nothing: str) -> None:
+    rows = "push,4", "pop,,4", f"pop,,{nothing}"
+    assert check_rows(tmp_path, *rows).verdict == "unknown"
+    assert check_rows(tmp_path, *rows, means={nothing: "null"}).verdict == "valid"
+    assert check_rows(tmp_path, "push,4", f"pop,,{nothing}").verdict == "violation"
+    assert check_rows(tmp_path, f"push,{nothing}", f"pop,,{nothing}", f"pop,,{nothing}").verdict == "violation"
+
+
+def test_false_may_stand_for_a_missing_key(tmp_path: Path) -> None:
+    assert "--means false=null" in check_rows(tmp_path, "put,4", "delete", "get,,false").sentence
+
+
+@pytest.mark.parametrize("field", ["ok", "success"])
+@pytest.mark.parametrize(("seen", "verdict"), [(1, "valid"), (2, "valid"), (3, "violation")])
+def test_an_operation_that_is_not_ok_may_have_taken_effect(field: str, seen: int, verdict: str) -> None:
+    history = [
+        {"f": "write", "value": 1, "call": 0, "return": 1, field: True},
+        {"f": "write", "value": 2, "call": 2, "return": 3, field: False},
+        {"f": "read", "result": seen, "call": 4, "return": 5, field: True},
+    ]
+    assert check(history).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("transactions", "verdict"),
+    [
+        (["r a 100; r b 50; w a 90; w b 60", "r a 90; r b 60"], "unknown"),
+        (["r a 100; r b 50; w a 90; w b 60", "r a 90; r b 60; w a 100; w b 50"], "unknown"),
+        (["r a 100; r b null"], "unknown"),
+        (["w a 100; w b 50", "r a 100; r b 50; w a 90; w b 60", "r a 90; r b 60"], "valid"),
+        (["r a 100; r b 50; w a 90; w b 60", "r a 90; r b 50"], "violation"),
+        (["r a 100", "r a 50"], "violation"),
+        (["r a 100", "r a null"], "violation"),
+        (["w a 1", "r a 100"], "violation"),
+    ],
+)
+def test_each_register_of_transactions_may_have_its_own_initial_value(transactions: list[str], verdict: str) -> None:
+    history = [{"transaction": steps, "call": 2 * at, "return": 2 * at + 1} for at, steps in enumerate(transactions)]
+    result = check(history, "serializable")
+    assert result.verdict == verdict
+    if verdict == "unknown":
+        assert '"a": 100' in result.sentence
+        assert check(history, "serializable", literal=True).verdict == "violation"
+
+
+@pytest.mark.parametrize(("last", "verdict"), [(90, "unknown"), (100, "violation")])
+def test_each_key_may_have_its_own_initial_value(last: int, verdict: str) -> None:
+    operations = [
+        {"f": "get", "key": "a", "result": 100},
+        {"f": "get", "key": "b", "result": 50},
+        {"f": "get", "key": "c", "result": None},
+        {"f": "put", "key": "a", "value": 90},
+        {"f": "get", "key": "a", "result": last},
+    ]
+    history = [{**operation, "call": 2 * at, "return": 2 * at + 1} for at, operation in enumerate(operations)]
+    assert check(history).verdict == verdict

@@ -176,7 +176,7 @@ def test_log_lines(tmp_path: Path) -> None:
 def test_log_lines_aligned_with_blanks(tmp_path: Path) -> None:
     text = LOG.replace("\t", "   ").replace("[1 4]   :not", "[1 4] :not")
     assert read_logs(tmp_path, text) == read_logs(tmp_path, LOG)
-    assert snapshot("/history:13: the value is the file ends") in wording(
+    assert snapshot("/history:13: cannot read the value: the file ends") in wording(
         error_message(tmp_path, f"{text}INFO  jepsen.util - 0 :invoke :cas [3\n")
     )
     assert snapshot("/history:13: expected process, type, f and value") in wording(
@@ -530,7 +530,7 @@ OK_LINE = '{"type":"ok","process":0,"f":"read","result":1}\n'
         ('{:f "abc', "edn", "/history:1: not EDN"),
         ("{:f " + "1" * 5000, "edn", snapshot("/history:1: the number 11111111111111111111... is too long")),
         (LOG + "INFO  jepsen.util - 3\t:ok\n", "jepsen-log", snapshot("/history:13: expected process, type, f and value, separated by tabs")),
-        (LOG + "INFO  jepsen.util - 3\t:invoke\t:cas\t[1\n", "jepsen-log", snapshot("/history:13: the value is")),
+        (LOG + "INFO  jepsen.util - 3\t:invoke\t:cas\t[1\n", "jepsen-log", snapshot("/history:13: cannot read the value")),
         (PORCUPINE + "{:process 0}\n", "porcupine", snapshot("/history:5: not an operation of a key-value log")),
         ("a,b\n1,2\n", "csv", snapshot("/history:1: no column f and no column call and no column return")),
         ("f,call,return,ret\n", "csv", snapshot("/history:1: the field 'ret' is not one of")),

@@ -204,8 +204,17 @@ def test_a_completion_has_the_writes_of_its_invocation(tmp_path: Path, kind: str
     history = [invocation, {**completion, "value": completed}]
     for source in (history, write(tmp_path, kind, history)):
         with pytest.raises(
-            BadInput, check=message_contains(snapshot("a completion must repeat every write of its invocation"))
+            BadInput, check=message_contains(snapshot("a completion must repeat every step of its invocation"))
         ):
+            check(source)
+
+
+@pytest.mark.parametrize("instead", [[["append", "x", [1]]], [["w", "x", 2]], [["r", "y", [1]]], []])
+def test_a_completion_has_the_reads_of_its_invocation(tmp_path: Path, instead: list[Any]) -> None:
+    invocation, completion = serial([["append", "x", 1], ["r", "x", None]])
+    history = [invocation, {**completion, "value": [["append", "x", 1], *instead]}]
+    for source in (history, write(tmp_path, "edn", history)):
+        with pytest.raises(BadInput, match="must repeat every step"):
             check(source)
 
 
@@ -308,10 +317,11 @@ def test_a_completion_may_add_to_its_invocation(tmp_path: Path, kind: str, invok
         assert check(history, STRICT).verdict == check(write(tmp_path, kind, history), STRICT).verdict == verdict
 
 
-@pytest.mark.parametrize("invoked", [[["w", "x", None]], [["r", "x"]], []])
+@pytest.mark.parametrize("invoked", [[["w", "x", None]], [["r", "y", None]], []])
 def test_an_unknown_outcome_may_hide_a_computed_write(invoked: list[Any]) -> None:
     def history(outcome: str, seen: int) -> list[dict[str, Any]]:
-        first, *rest = serial([["w", "x", 1]], invoked, invoked, [["r", "x", seen]])
+        reads = [step for step in invoked if step[0] == "r"]
+        first, *rest = serial([*reads, ["w", "x", 1]], invoked, invoked, [["r", "x", seen]])
         rest = [{**event, "type": outcome} if at in (2, 4) else event for at, event in enumerate(rest)]
         return [{**first, "value": invoked}, *rest]
 
@@ -333,7 +343,7 @@ def test_indexes_may_have_gaps_after_an_event_of_jepsens_nemesis(tmp_path: Path)
 
 @pytest.mark.parametrize("header", ["txn,steps", "transaction,steps", "txn,transaction"])
 def test_a_column_next_to_the_steps_may_be_an_identifier(tmp_path: Path, header: str) -> None:
-    result = check_text(tmp_path, f"client,{header}\nann,1,w x 1\nbob,2,r x 7\n")
+    result = check_text(tmp_path, f"client,{header}\nann,1,w x 1\nbob,2,r x 7\n", literal=True)
     assert anomalies(result) == [snapshot("value from nowhere")]
     assert f"ignored: {header.partition(',')[0]}" in result.statistics["read_as"]
 

@@ -27,15 +27,17 @@ def check_file(
     report: Callable[[int], None],
     initial: Any = None,
     whole: bool = True,
+    starts_empty: bool = True,
 ) -> CheckResult:
     """Check the transactions in a file against one of `MODEL_NAMES`. Raises `BadInput` if they cannot be checked.
 
     `report` is called periodically with the number of events read so far. `initial` is the initial value of the
-    registers. If `whole` is false, a last line that may be truncated is ignored.
+    registers. If `whole` is false, a last line that may be truncated is ignored. Unless `starts_empty` is
+    true, a violation becomes `unknown` if initial values of the registers would explain it.
     """
     from rashomon.harness.checkers.isolation.recorder import read_file
 
-    return _check(read_file(reader, report, whole, initial), model, limits, initial)
+    return _check(read_file(reader, report, whole, initial), model, limits, initial, starts_empty)
 
 
 def check_list(
@@ -44,6 +46,7 @@ def check_list(
     limits: Limits,
     initial: Any = None,
     is_run: bool = False,
+    starts_empty: bool = True,
 ) -> CheckResult:
     """Check the transactions in a list, in the same way as `check_file`.
 
@@ -57,12 +60,17 @@ def check_list(
         if isinstance(history, PairedOperations)
         else read_list(history, is_run, initial)
     )
-    return _check(transactions, model, limits, initial, is_run)
+    return _check(transactions, model, limits, initial, starts_empty, is_run)
 
 
-def _check(history: TransactionHistory, model: str, limits: Limits, initial: Any, is_run: bool = False) -> CheckResult:
+def _check(
+    history: TransactionHistory, model: str, limits: Limits, initial: Any, starts_empty: bool, is_run: bool = False
+) -> CheckResult:
+    from rashomon.harness.checkers.isolation.initial_values import doubt_empty_start
     from rashomon.harness.checkers.isolation.report import check_transactions
 
     result = check_transactions(history, model, limits, initial, is_run)
+    if result.verdict == "violation" and initial is None and not starts_empty:
+        result = doubt_empty_start(result, history, lambda reading: check_transactions(reading, model, limits))
     add_reading_notes(result, history.notes, history.has_rounded_times)
     return result if history.has_clock_times or not history.line_name else name_positions(result)

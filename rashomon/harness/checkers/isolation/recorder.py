@@ -110,7 +110,7 @@ class TransactionCollector:
         try:
             self._add_steps(steps, operation.type == "ok")
             if requested is not None:
-                self._compare_with_invocation(requested, steps)
+                self._compare_with_invocation(requested, steps, operation.type == "ok")
         except RecursionError as error:
             raise BadHistory("a value in the transaction is nested too deeply") from error
         except BadHistory:
@@ -121,20 +121,20 @@ class TransactionCollector:
         self._operations.append(operation)
         self._numbers.append(number)
 
-    def _compare_with_invocation(self, requested: Any, completed: Sequence[Any]) -> None:
-        """Raise `BadHistory` if a completion omits a write of its invocation, or changes the value of such a write.
+    def _compare_with_invocation(self, requested: Any, completed: Sequence[Any], is_committed: bool) -> None:
+        """Raise `BadHistory` if a completion omits a step of its invocation, or changes the value of a write.
 
         A null value in the invocation is a placeholder, and may be changed.
         """
         if not isinstance(requested, list | tuple) or _differ_only_in_results(requested, completed):
             return  # a value that is not a list is a client-specific argument
-        invoked, done = _count_writes(requested), _count_writes(completed)
+        invoked, done = _count_steps(requested, is_committed), _count_steps(completed, is_committed)
         missing = invoked - done
-        added = Counter((kind, key, _NULL) for kind, key, _ in (done - invoked).elements())
+        added = Counter((kind, key, _NULL) for kind, key, _ in (done - invoked).elements() if kind != READ_VALUE)
         if missing - added:
             raise BadHistory(
                 f"the transaction was invoked with the steps `{show_steps(requested)[:200]}`, but completes with "
-                f"`{show_steps(completed)[:200]}`: a completion must repeat every write of its invocation"
+                f"`{show_steps(completed)[:200]}`: a completion must repeat every step of its invocation"
             )
         self._has_computed_writes |= bool(missing)
         self._has_added_writes |= bool(added - missing)
@@ -338,24 +338,22 @@ def _differ_only_in_results(requested: Sequence[Any], completed: Sequence[Any]) 
         return False
     for position, step in enumerate(requested):
         outcome = completed[position]
-        if step != outcome and not (type(step) is list and step and step[0] == "r" == outcome[0]):
+        if step != outcome and not (
+            type(step) is list and len(step) > 1 and step[0] == "r" == outcome[0] and step[1] == outcome[1]
+        ):
             return False
     return True
 
 
-def _count_writes(steps: Sequence[Any]) -> Counter[tuple[int, Hashable, Hashable]]:
-    """Count the writes among steps by kind, key and value. A write without a value counts as a write of null."""
-    writes: Counter[tuple[int, Hashable, Hashable]] = Counter()
+def _count_steps(steps: Sequence[Any], with_reads: bool) -> Counter[tuple[int, Hashable, Hashable]]:
+    """Count steps by kind, key and value. A read, and a write without a value, count with the value null."""
+    counts: Counter[tuple[int, Hashable, Hashable]] = Counter()
     for step in steps:
-        if isinstance(step, list | tuple) and len(step) > 1 and isinstance(step[0], str):
-            kind = _KINDS.get(step[0].lower(), READ_VALUE)
-            if kind != READ_VALUE:
-                writes[
-                    kind,
-                    canonical(_as_json_value(step[1])),
-                    canonical(_as_json_value(step[2])) if len(step) > 2 else _NULL,
-                ] += 1
-    return writes
+        if isinstance(step, list | tuple) and len(step) > 1 and (kind := _KINDS.get(str(step[0]).lower())) is not None:
+            value = step[2] if len(step) > 2 and kind != READ_VALUE else None
+            if with_reads or kind != READ_VALUE:
+                counts[kind, canonical(_as_json_value(step[1])), canonical(_as_json_value(value))] += 1
+    return counts
 
 
 def _parse_step(step: Any, is_committed: bool) -> tuple[int, Any, Any, int | None]:

@@ -369,7 +369,7 @@ def log_events(path: Path) -> Iterator[tuple[int, Event]]:
         try:
             value = values[text] if text in values else edn.loads(text)
         except BadLine as problem:
-            raise BadLine(number, f"the value is {problem}") from problem
+            raise BadLine(number, f"cannot read the value: {problem}") from problem
         if len(values) < _CACHE_SIZE:
             values[text] = value
         event: Event = {"process": _process(process), "type": kind, "f": f, "value": value}

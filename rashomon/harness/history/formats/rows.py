@@ -55,7 +55,7 @@ FIELDS = {
         "session",
         "session_id",
     ),
-    "type": ("status", "outcome"),
+    "type": ("status", "outcome", "ok", "success"),
     "f": ("op", "operation", "function", "func", "method", "command", "action"),
     "key": (),
     "value": ("argument", "arg", "input"),
@@ -92,8 +92,8 @@ _IGNORED_COLUMNS = _REMARKS | {
 }
 """The names of columns that are ignored, because they do not affect the meaning of an operation."""
 _OUTCOMES = {
-    "ok": ("success", "succeeded", "successful", "commit", "committed"),
-    "info": ("unknown", "indeterminate", "error", "timeout", "timed out", "timed_out", "timedout"),
+    "ok": ("success", "succeeded", "successful", "commit", "committed", "true"),
+    "info": ("unknown", "indeterminate", "error", "timeout", "timed out", "timed_out", "timedout", "false"),
     "fail": (),
     "failed": ("failure",),
     "invoke": (),
@@ -402,7 +402,7 @@ def find_outcome(word: object, has_returned: bool, has_error: bool, line: int) -
     An operation with an error has an unknown outcome unless its type is `fail`. Raises `BadLine` if the word is
     unknown, or if an `ok` operation has no return time.
     """
-    if word == "ok" or not word:
+    if word in ("ok", "", None):
         outcome: str | None = "ok" if word or has_returned else "info"
     else:
         outcome = OUTCOME_BY_WORD.get(str(word).strip().lstrip(":").casefold())
