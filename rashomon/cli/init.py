@@ -82,8 +82,8 @@ _UNKNOWN_PORT = f"Cannot tell the port, and wrote {_PORT}: check it, or use --po
               "you complete), or the client of a built-in system. "
               "Default: http, unless an image in the Compose file is recognized.")  # fmt: skip
 @click.option("--port", type=click.IntRange(1, 65535),
-              help="The port that each replica listens on. Default: the port in FILE, that of a built-in "
-              f"client, or {_PORT}.")  # fmt: skip
+              help="The port that each replica listens on, or one that the Compose file publishes for it. "
+              f"Default: the port in FILE, that of a built-in client, or {_PORT}.")  # fmt: skip
 @click.option("--recording", "recordings", type=click.Path(dir_okay=False, path_type=Path), multiple=True, metavar="FILE",
               help="A HAR file to search for races. It need not exist yet. Repeat the option for several files. Only the "
               "system description is then written.")  # fmt: skip
@@ -151,6 +151,8 @@ def init_command(
     is_sql = is_sql_url(client or "")
     try:
         start = _read_file(compose_file, replicas, is_sql) if compose_file else _prompt_for_setup(script, addresses)
+        if port and start.compose:
+            port = start.compose.port_inside(port)
         name = _prompt("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
         if not (recordings or examples):
@@ -317,7 +319,9 @@ def _init_recording(start: ReplicaSetup, name: str, port: int | None, recordings
         )
     ports = _prompt_for_ports(port, start, None)
     files = list(dict.fromkeys(map(os.path.relpath, recordings)))
-    http = f"http:\n  port: {ports or _PORT}\n  " + as_yaml({"recording": files if len(files) > 1 else files[0]})
+    http = f"http:\n{clients.server_keys(ports or _PORT, start)}\n  " + as_yaml(
+        {"recording": files if len(files) > 1 else files[0]}
+    )
     write_new_files(Path(), {f"{name}.yaml": HEADING + as_yaml(start.keys) + http})
     click.echo(f"They connect to {clients.describe_ports(ports)}." if ports else _UNKNOWN_PORT)
     for warning in (*warnings_about(project, guess, replicas), *warnings_about_stores(replicas, databases)):

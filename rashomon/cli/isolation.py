@@ -8,6 +8,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
+from types import MappingProxyType
 from typing import cast
 
 import click
@@ -15,6 +16,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.cli.options import interruptible
 from rashomon.cli.output.scenes import print_reports, save_findings
 from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.faults.cluster import ClusterError, NetworkError
@@ -27,6 +29,7 @@ from rashomon.harness.history.scenes import SceneReport
 from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.outcome import CommandOutcome, ExecutedRun, Tally, conclude
 from rashomon.harness.runs.directories import campaign_directory
+from rashomon.harness.scenes.levels import checked_models
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.database import DatabaseSystem
@@ -103,7 +106,7 @@ def isolation_command(
     rashomon isolation sqlite:///test.db
     rashomon isolation postgresql-plain --explain
 
-    Exit codes: 0 every test was conclusive, 1 a generated scene violates what its level promises, 2 some test was
+    Exit codes: 0 every test was conclusive, 1 a scene violates what its level promises, 2 some test was
     inconclusive or a level was rejected, 3 bad input or a rejected login, 4 the database could not be started or reached.
     """
     from rashomon.harness.clusters.kinds import make_cluster  # unavailable on Windows
@@ -113,7 +116,7 @@ def isolation_command(
     database = _find_system(name)
     directory = results and campaign_directory(results, "isolation")
     if directory:  # a command that fails to start must not leave an old success behind
-        _publish(directory, short_name(name), [], [])
+        _publish(directory, short_name(name), [], [], _conclude([]))
     require_software((short_name(name), software) for software in database.required_software())
     seed = random.randrange(10**6) if seed is None else seed
     out = console()
@@ -122,32 +125,41 @@ def isolation_command(
     activity = f"{'connecting to' if database.is_attached else 'starting'} {short_name(name)}"
     with LiveDisplay(out, lambda: Text(activity)) as display:
         try:
-            with make_cluster("local", database.replicas or 1, database) as cluster:
+            with make_cluster("local", database.replicas or 1, database) as cluster, interruptible() as interrupt:
                 cluster.begin_run("isolation", seed=0)
                 interleavings = Interleavings(database, cluster.address(writing_replicas(cluster)[0]))
+                if lacking := requirements.keys() - map(spell_level, interleavings.levels):
+                    raise BadInput(
+                        f"--require: {short_name(name)} is not tested at {min(lacking)}: remove that requirement"
+                    )
                 for level in interleavings.levels:
                     activity = f"fixed scenes at {level or 'the only level'}"
                     display.update()
                     levels.append(interleavings.check_level(level))
-                if seconds and (venue := find_venue(cluster)):
+                    if interrupt.is_set():
+                        break
+                if seconds and not interrupt.is_set() and (venue := find_venue(cluster)):
                     activity = f"generated scenes, for {seconds} s"
                     display.update()
                     promises = (
                         promised_levels(venue) if isinstance(database, DatabaseSystem) else database.description.levels
                     )
                     required = _required_by_level(levels, {**promises, **requirements})
-                    reports += search_levels(venue, required, seconds, seed)
-                elif requirements:
+                    reports += search_levels(venue, required, seconds, seed, interrupt.is_set)
+                elif checked_models(requirements) and not interrupt.is_set():
                     raise BadInput(
-                        "--require applies only to generated scenes, which need --seconds above 0 and a database with the "
-                        "protocol of PostgreSQL or MySQL: remove it"
+                        "--require with snapshot isolation or a stronger model applies only to generated scenes, which need "
+                        "--seconds above 0 and a database with the protocol of PostgreSQL or MySQL: remove it"
                     )
         except (ClusterError, NetworkError) as error:
             raise RunFailed(str(error)) from error
     if not any(level.found for level in levels):
         raise BadInput(f"`transaction` of {database.client_kind.client_name} never succeeds: {levels[0].problem}")
+    outcome = _conclude(levels, reports, requirements, interrupt.is_set())
     if not as_json:
         _print(out, levels, interleavings.unsupported_steps)
+        for run in (run for level in levels for run in _violations(level, requirements)):
+            print_indented(out, f"[red]{escape(run.reason)}[/]", "  ")
         if explain:
             _print_interleavings(out)
         print_reports(out, reports, seed)
@@ -162,8 +174,8 @@ def isolation_command(
     elif saved:
         out.print("\nSaved:", *(f"  {path}" for path in saved), sep="\n", markup=False, soft_wrap=True)
     if directory:
-        _publish(directory, short_name(name), levels, reports)
-    sys.exit(_conclude(levels, reports).exit_code)
+        _publish(directory, short_name(name), levels, reports, outcome)
+    sys.exit(outcome.exit_code)
 
 
 def _required_by_level(levels: Sequence[LevelResult], promises: Mapping[str, str]) -> dict[str, str]:
@@ -171,15 +183,22 @@ def _required_by_level(levels: Sequence[LevelResult], promises: Mapping[str, str
     return {level.name: level_of_setting(level.name, spelled).level for level in levels if level.found}
 
 
-def _conclude(levels: Sequence[LevelResult], reports: Sequence[SceneReport] = ()) -> CommandOutcome:
-    return conclude([*map(_tally, levels), *map(_tally_of_scenes, reports)] or [Tally("all levels")])
+def _conclude(
+    levels: Sequence[LevelResult],
+    reports: Sequence[SceneReport] = (),
+    requirements: Mapping[str, str] = MappingProxyType({}),
+    interrupted: bool = False,
+) -> CommandOutcome:
+    tallies = [*(_tally(level, requirements) for level in levels), *map(_tally_of_scenes, reports)]
+    return conclude(tallies or [Tally("all levels")], interrupted)
 
 
-def _publish(directory: Path, name: str, levels: Sequence[LevelResult], reports: Sequence[SceneReport]) -> None:
+def _publish(
+    directory: Path, name: str, levels: Sequence[LevelResult], reports: Sequence[SceneReport], outcome: CommandOutcome
+) -> None:
     from rashomon.cli.output.ci import publish, publish_junit  # slow, and needed only with --results
     from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 
-    outcome = _conclude(levels, reports)
     summary = JobSummary(f"rashomon isolation {name}", ("Level", "In the literature", "Inconclusive"))
     for level, tally in zip(levels, outcome.tallies, strict=False):
         cells = tally.name, level.literature if level.found else "", tally.doubt or ""
@@ -200,14 +219,26 @@ def _tally_of_scenes(report: SceneReport) -> Tally:
     return Tally.of(f"generated scenes at {report.level}", Expectation(), runs or [rest])
 
 
-def _tally(level: LevelResult) -> Tally:
-    """Count the fixed scenes of a level. A conclusive scene is valid, because these scenes only describe the level."""
+def _violations(level: LevelResult, requirements: Mapping[str, str]) -> list[ExecutedRun]:
+    """Return the fixed scenes that contradict what `--require` demands of a level."""
+    model = requirements.get(spell_level(level.name), "")
+    sentence = f"At {level.name}, which must satisfy {model}, a fixed scene shows the anomaly `{{}}`: see --explain."
+    return [
+        ExecutedRun(anomaly.symbol, "violation", sentence.format(anomaly.title), [anomaly.title])
+        for anomaly in level.violations_of(model)
+    ]
+
+
+def _tally(level: LevelResult, requirements: Mapping[str, str]) -> Tally:
+    """Count the fixed scenes of a level. Without a requirement, they only describe the level, and cannot violate it."""
     runs = [
         ExecutedRun(symbol, "unknown" if handling in ("unknown", "not tried") else "valid", _MEANINGS[handling])
         for symbol, handling in level.found.items()
     ]
     rejection = ExecutedRun("the first transaction", "unknown", level.problem or "")
-    return Tally.of(level.name or "the only level", Expectation(), runs or [rejection])
+    return Tally.of(
+        level.name or "the only level", Expectation(), _violations(level, requirements) or runs or [rejection]
+    )
 
 
 def _find_system(name: str) -> ExternalSystem:

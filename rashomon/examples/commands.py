@@ -52,6 +52,9 @@ _VARIABLE = re.compile(r"(?!PATH=|HOME=|LD_)[A-Z_][A-Z\d_]*=(?:[^/$]|(?<=:)//)*"
 _UNNAMED_BUILD = re.compile(r"\b(?:cargo run(?: --release| -[rq]| --quiet)* --|go run (?:\.|main\.go)) ")
 """Matches the start of a project's only program, which is the client if an operation follows."""
 _CONTAINER = re.compile(r"(?:docker|podman).* (?:exec|run)(?: (?:-[euw] \S+|-\S+))* ([\w.-]+)")
+_LOCAL_HOST = re.compile(r"(?<![\w.-])(?:localhost|127\.0\.0\.1)(?![\w.-])")
+_CERTIFICATE = re.compile(r"https://|\.(?:pem|crt)\b")
+"""Matches a URL with TLS, or the file of a certificate."""
 _UNIX_SOCKET = re.compile(r"(?:^|=)unixs?:|\.sock(?:et)?$")
 _OPTIONAL_ARGUMENT = re.compile(r"\[[A-Za-z-][\w .=|<>-]*\](?:\.\.\.)?")
 
@@ -98,7 +101,7 @@ def find_commands(text: str, program: str, is_own_host: Callable[[str], bool]) -
 def joined_lines(text: str, is_command: Callable[[str], bool]) -> Iterator[tuple[int, str]]:
     """Yield each line with its number, joined with the lines that continue it, or that close the quotes of a command.
 
-    A line break within quotes becomes a space, because a description has each command on one line.
+    A line break within quotes is kept, as in bash. The following lines lose the indentation of the first.
     """
     lines = list(_joined_at_backslashes(text))
     index = 0
@@ -106,9 +109,13 @@ def joined_lines(text: str, is_command: Callable[[str], bool]) -> Iterator[tuple
         number, line = lines[index]
         index += 1
         if len(line) <= MAX_COMMAND_LENGTH and is_command(line) and _OPEN_QUOTE.match(line):
-            following = (other.removeprefix("> ").strip() for _, other in lines[index : index + _MAX_LINES_OF_QUOTE])
-            parts = takewhile(lambda part: not (is_command(part) or part.startswith("```")), following)
-            for count, joined in enumerate(accumulate(parts, "{} {}".format, initial=line)):
+            indentation = line.removesuffix(line.lstrip())
+            following = (
+                other.removeprefix(indentation).removeprefix("> ")
+                for _, other in lines[index : index + _MAX_LINES_OF_QUOTE]
+            )
+            parts = takewhile(lambda part: not (is_command(part) or part.lstrip().startswith("```")), following)
+            for count, joined in enumerate(accumulate(parts, "{}\n{}".format, initial=line)):
                 if not _OPEN_QUOTE.match(joined):
                     line = joined
                     index += count
@@ -179,7 +186,7 @@ class CommandReader:
         """Return a labelled line for a prompt, with the values of its variables and without its comment."""
         comment = next((word.start() for word in ARGUMENT.finditer(text) if word[0] == "#"), None)
         find_credentials(text, self.values, self.found.credentials)
-        text = expand(text[:comment].rstrip(), self.values)
+        text = expand(re.sub(r"\s*\n\s*", " ", text[:comment].rstrip()), self.values)  # Enter would send the request
         words = ARGUMENT.findall(text)
         if len(words) > 1 and is_credential_name(words[0]):  # as in `AUTH user password`
             self._add_credential(number, words[0], words[-1].strip("'\";"))
@@ -285,14 +292,15 @@ class CommandReader:
             raise LeftOut("it names a Unix socket, which may lead to your own server")
         variables = with_one_server(call.variables, self._is_own_host)
         arguments = with_one_server(call.arguments, self._is_own_host)
+        host = _host_for(" ".join(words))
         return CommandExample(
             number,
             "GET",
-            join_arguments(arguments.words),
+            join_arguments(arguments.words).replace("{host}", host),
             arguments.port or variables.port,
             body=call.piped,
             caption=self._caption,
-            call=join_arguments([*variables.words, *program]),
+            call=join_arguments([*variables.words, *program]).replace("{host}", host),
             server_list=join_arguments(call.arguments) if arguments.has_several else "",
             service=call.service,
         )
@@ -336,6 +344,12 @@ class CommandReader:
     def _add_credential(self, number: int, name: str, value: str) -> None:
         if "{key}" not in value and "{value}" not in value:
             self.found.credentials.add(name.upper(), value, f"the value of `{name}` in line {number}")
+
+
+def _host_for(arguments: str) -> str:
+    """Return the host to which a command is sent. A certificate is valid only for the name with which it was typed."""
+    local = _LOCAL_HOST.search(arguments)
+    return local[0] if local and _CERTIFICATE.search(arguments) else "{host}"
 
 
 def _begins_with_verb(text: str) -> bool:

@@ -47,6 +47,10 @@ ARGUMENTS_BY_LABEL = {
 OPERATOR_LINE = re.compile(rf"(?i)\s*({OPERATOR_LABEL}):")
 _QUEUE_LABELS = {"enqueue", "dequeue"}
 _ACKNOWLEDGMENT_LABEL = re.compile(r"(?i)(receive|reserve|n?ack\w*) *:")
+_WITHOUT_KEYS = (
+    ". A list without keys is not learned from examples: leave out --examples, and describe the operations `create` and "
+    "`list` for the workload `records`"
+)
 _REPEATABLE_LABELS = {"session", "setup"}
 _GENERAL_PLACEHOLDERS = {"host", "port", "request_id", "request_number"}
 _NUMBER_BY_PLACEHOLDER = {name: f"90715344862{index}" for index, name in enumerate(MARK_BY_PLACEHOLDER)}
@@ -218,7 +222,8 @@ class _LabelReader:
             raise LeftOut(f"`{label}:` has no value for {{{unknown[0]}}}: {advice}")
         for name in arguments:
             if name not in used and not (name == "key" and label in _QUEUE_LABELS):
-                raise LeftOut(f"`{label}:` lacks {{{name}}}: write it in place of the sample")
+                advice = _WITHOUT_KEYS if name == "key" else ""
+                raise LeftOut(f"`{label}:` lacks {{{name}}}: write it in place of the sample{advice}")
 
 
 def _with_marks(example: Example) -> Example:

@@ -357,14 +357,26 @@ def _responses_in(attempts: Iterable[Attempt]) -> dict[str, ObservedResponse]:
 
 
 def _columns(fields: Mapping[str, Mapping[str, Any]]) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield each path that all replicas have, with its values by replica. Elements of arrays describe other replicas."""
+    """Yield each path that all replicas have, with its values by replica.
+
+    The elements of an array describe other replicas, unless it has only one, such as the row of a query. With two replicas,
+    such an element counts only if the array is the whole response, because it may otherwise describe the peer.
+    """
+    elements = {element for own in fields.values() for path in own for element in _elements_in(path)}
+    lists = {array for array, index in elements if index != "0" or (len(fields) == 2 and array not in ("", "stdout"))}
     for path in next(iter(fields.values())):
-        if all(path in own for own in fields.values()) and not any(map(str.isdecimal, path.split("."))):
+        if all(path in own for own in fields.values()) and lists.isdisjoint(dict(_elements_in(path))):
             values = {replica: own[path] for replica, own in fields.items()}
             yield (
                 path,
                 {replica: value.strip() if isinstance(value, str) else value for replica, value in values.items()},
             )
+
+
+def _elements_in(path: str) -> list[tuple[str, str]]:
+    """Return the path of each array within a path, with the index of its element."""
+    parts = path.split(".")
+    return [(".".join(parts[:position]), part) for position, part in enumerate(parts) if part.isdecimal()]
 
 
 def _own_roles(fields: Mapping[str, Mapping[str, Any]]) -> Iterator[_RoleField]:

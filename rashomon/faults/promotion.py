@@ -199,6 +199,8 @@ def _promote(context: FaultContext, standby: str, old_primary: str) -> Evidence:
     """Run the command, and wait for its effect. Raises `ClusterError` if it has none."""
     cluster, operator = cast(RestartableCluster, context.cluster), _operator(context)
     result = operator.promote(standby, old_primary)
+    if result.is_interrupted:
+        raise ClusterError(f"`promote` for {standby} {result}")
     seconds = cluster.ready_seconds if result.exit_code == 0 else _REPLAY_SECONDS
     if not timing.wait_until(lambda: _leaders(context, [standby]), seconds, _POLL_SECONDS):
         failure, advice = "did not take over", "correct the command"

@@ -35,7 +35,10 @@ _LABEL = re.compile(rf"({AFTER_EACH_START}|restart +n\d+|{OPERATOR_LABEL}):\s*",
 _CONTINUATION = re.compile(r"\\[ \t]*$")
 _BACKGROUND = re.compile(r"(?<![&\\])\s*&$")
 _USE_OF_LAST_JOB = re.compile(r"[^;&'{\n]*\$(?:!|\{!\})|\s*disown\b")
-_USE_OF_EXIT_CODE = re.compile(r"[^;&|'{\n]*\$\?")
+_USE_OF_EXIT_CODE = re.compile(r"[^;&|'{\n]*\$\{?(?:\?|PIPESTATUS\b)")
+_DETACHED_CONTAINER = re.compile(
+    r"\s*(?:sudo +)?(?:docker|podman)(?:[ -]compose(?: \S+)*? up\b|(?: container)? run .*(?<= )-(?:[it]*[dp]|-detach))"
+)
 _PLAIN_QUOTES = re.compile(r"""('[^']*'|"[^"]*")""")
 _COMPUTED_ASSIGNMENT = re.compile(r"(?:export +)?\w+=.*[$`]", re.DOTALL)
 _CONSOLE_PROMPT = re.compile(r"[A-Za-z\d][\w.:@-]*(?: \[[^]]*\]+(?: \w+)?|\[\d+\])?(?:[=(*!-]{1,2}#|[=(*!-]{0,2}>) +\S")
@@ -118,6 +121,11 @@ def read_start_lines(path: Path) -> list[PastedLine]:
         command, further_lines = _complete(location, first_line, originals[index:], has_prompt=bool(prompt))
         if not command:
             raise BadInput(f"{location}: `{start}` has no command: {_ADVICE}")
+        if any(_DETACHED_CONTAINER.match(part.text) for part in commands_of(command)):
+            raise BadInput(
+                f"{location}: this line starts a container, which start lines cannot isolate or stop: write the containers as "
+                "the services of a Compose file, and give that file to `rashomon init`"
+            )
         if label:
             lines.append(PastedLine(index, _BACKGROUND.sub("", command), label=" ".join(label[1].lower().split())))
         elif name:

@@ -43,7 +43,12 @@ from rashomon.start_files.line_errors import REDIRECTION, LineErrors, abridged
 from rashomon.start_files.line_processes import CpuActivity, TrialProcesses
 from rashomon.start_files.procfile import CONSOLE_ADVICE, PastedLine, env_file_of, separate_commands
 from rashomon.start_files.trial_input import TrialInput
-from rashomon.start_files.whole_clusters import SeveralServers, has_listening_child, line_of_server
+from rashomon.start_files.whole_clusters import (
+    SeveralServers,
+    has_listening_child,
+    line_of_server,
+    start_separate_servers,
+)
 from rashomon.start_lines.data_paths import ChangedPaths
 from rashomon.start_lines.executables.neighbors import SOCKET_USE, ReplicaUsage
 from rashomon.start_lines.network import SharedLocalhost
@@ -68,6 +73,8 @@ _PORT = re.compile(r"(?<!\d)\d{4,5}(?!\d)")
 _CD = re.compile(r"(?:^|[;&\n])\s*(?:cd|pushd)\s")
 _TWO_LINES = "stop the server on one line, and start it on the next"
 _WAIT = re.compile(r"wait( [^;&|\n]*)?")
+_READ = re.compile(r"(?:^|[;&\n])\s*read\b")
+_READ_ADVICE = "remove it, and any later lines that stop the servers. If it asks for a value, assign that instead"
 _STOP_CODES = (0, *(128 + number for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGKILL, signal.SIGTERM)))
 """The exit codes of a server that was told to stop."""
 _MAX_SERVER_LINE = 50_000
@@ -404,8 +411,9 @@ class LinesTrial:
                 return self._start_last_line(name, pasted)
             if not ports and line_input.is_awaited(self._processes.pids(name)) and own_activity.was_idle():
                 problem = "waits for input, but the following lines are not typed into it"
+                advice = f"{CONSOLE_ADVICE}. If it needs no input, append `< /dev/null`"
                 self._errors.fail(
-                    name, pasted, f"{problem}: {CONSOLE_ADVICE}. If it needs no input, append `< /dev/null`"
+                    name, pasted, f"{problem}: {_READ_ADVICE if _READ.search(pasted.command) else advice}"
                 )
             if is_late:
                 self._notice_restart(pasted)
@@ -635,12 +643,15 @@ class LinesTrial:
                 raise SeveralServers(message, self._with_line_for_each(replica, servers))
 
     def _with_line_for_each(self, replica: str, servers: Sequence[int]) -> list[str]:
-        """Return all pasted lines, with a line for each of a replica's servers in place of its own line."""
+        """Return all pasted lines, with a line for each of a replica's servers in place of its own line, or else nothing."""
         index = self._pasted.index(self._pasted_by_replica[replica])
         base = None if self._changes_directory() else self._project
         inherited = replica_processes.environment_of(self._processes.pids(replica)[0])
+        lines = [line_of_server(pid, inherited, base) for pid in servers]
+        if not start_separate_servers(lines):
+            return []
         commands = [pasted.command for pasted in self._pasted]
-        commands[index : index + 1] = [line_of_server(pid, inherited, base) for pid in servers]
+        commands[index : index + 1] = lines
         return commands
 
     def _reject_builds(self) -> None:

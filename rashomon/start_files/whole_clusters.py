@@ -15,7 +15,7 @@ from rashomon.start_lines.servers import AUTOMATIC_VARIABLES
 
 
 class SeveralServers(ClusterError):
-    """One line starts several servers. `lines` are all start lines, with a line for each server in its place."""
+    """One line starts several servers. `lines` are all start lines, with a line for each server in its place, if known."""
 
     def __init__(self, message: str, lines: Sequence[str]) -> None:
         super().__init__(message)
@@ -42,6 +42,11 @@ def line_of_server(pid: int, inherited: Mapping[str, str], base: Path | None) ->
         return command
     name = shlex.quote(str(directory.relative_to(base) if base and directory.is_relative_to(base) else directory))
     return f"mkdir -p {name} && cd {name} && {command}"
+
+
+def start_separate_servers(lines: Sequence[str]) -> bool:
+    """Return whether each line can start its server. A forked child has its parent's arguments, or its settings from a pipe."""
+    return len(set(lines)) == len(lines) and not any("multiprocessing." in line for line in lines)
 
 
 def has_listening_child(servers: Sequence[int]) -> bool:

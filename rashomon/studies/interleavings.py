@@ -117,6 +117,16 @@ LITERATURE: Final = {
     "serializable": {anomaly.symbol for anomaly in ANOMALIES},
 }
 """The anomalies that each isolation level prevents, as the levels are defined in the literature."""
+_FORBIDDEN_BY_WEAK_MODEL = {
+    "read-uncommitted": LITERATURE["read uncommitted"],
+    "read-committed": LITERATURE["read committed"],
+    "monotonic-atomic-view": LITERATURE["monotonic atomic view"],
+    "cursor-stability": {*LITERATURE["read committed"], "P4"},
+    "read-atomic": {*LITERATURE["monotonic atomic view"], "G-single"},  # that interleaving sees half of a transaction
+    "causal": {*LITERATURE["monotonic atomic view"], "G-single"},
+    "parallel-snapshot-isolation": {*LITERATURE["monotonic atomic view"], "G-single", "P4"},
+}
+"""The anomalies that each model below snapshot isolation forbids. Generated scenes check the stronger models."""
 
 _FAILURES = (OSError, TransactionFailed)
 _PATIENCE_SECONDS = (0.1, 1.0, 5.0)
@@ -138,6 +148,12 @@ class LevelResult(NamedTuple):
     """How each anomaly was handled, keyed by its symbol. Empty if the database rejects this isolation level."""
     problem: str = ""
     """The error with which the database rejected this isolation level, or "" if it accepted the level."""
+
+    def violations_of(self, model: str) -> list[Anomaly]:
+        """Return the anomalies that occurred, although a model below snapshot isolation forbids them."""
+        forbidden = _FORBIDDEN_BY_WEAK_MODEL.get(model.removeprefix("strong-").removeprefix("session-"), ())
+        occurred = (anomaly for anomaly in ANOMALIES if self.found.get(anomaly.symbol) in ("possible", "reads only"))
+        return [anomaly for anomaly in occurred if anomaly.symbol in forbidden]
 
     @property
     def literature(self) -> str:

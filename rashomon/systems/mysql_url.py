@@ -63,7 +63,7 @@ class MySQLSession(SqlSession):
         self.database = "`" + login["database"].replace("`", "``") + "`"
         self.level = ""
         try:
-            self.connection = _connect(login | {"database": None}, timeout)
+            self.connection = _connect(login | {"database": None}, timeout, self.host)
             self.view = GaleraView(self.connection)
         except pymysql.Error as error:
             kind = LoginRejected if error.args and error.args[0] in _LOGIN_ERRORS else ConnectionError

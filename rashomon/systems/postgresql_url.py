@@ -61,7 +61,7 @@ class PostgreSQLSession(SqlSession, ResponseTimeouts):
     def open(self, url: DatabaseUrl, timeout: float) -> None:
         self.timeout = timeout
         login = _login_of(url) | {"connect_timeout": max(2, math.ceil(timeout)), "target_session_attrs": "any"}
-        login["hostaddr"] = ""  # an address from the URL or from PGHOSTADDR would take the place of the replica
+        login["hostaddr"] = socket.gethostbyname(self.host)  # `host` is only the name in the server's certificate
         try:
             self.connection = _connect(login)
         except psycopg.Error as error:

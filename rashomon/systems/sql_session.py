@@ -13,6 +13,7 @@ from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
 from rashomon.harness.database_url import DatabaseUrl, parse_url
@@ -109,8 +110,14 @@ class SqlSession(ABC):
         port = self.options["port"] or (url.servers and url.servers[0][1]) or self.default_port
         port = port[int(host[1:]) - 1] if isinstance(port, list) else port
         parameters = {name: value for name, value in url.parameters.items() if name not in ("host", "port")}
+        for name, value in parameters.items():
+            if name.startswith(("ssl", "passfile")) and (file := Path(self.options["directory"], value)).is_file():
+                parameters[name] = str(file)
+        named = url.servers[0][0] if url.servers and self.options["keeps_server_name"] else ""
+        server_name = named if named and not named.startswith("/") else host
         self.open(
-            replace(url, servers=((host, str(port)),), parameters=parameters, secrets=self.options["secrets"]), timeout
+            replace(url, servers=((server_name, str(port)),), parameters=parameters, secrets=self.options["secrets"]),
+            timeout,
         )
         self._has_run_session = False
 

@@ -539,3 +539,28 @@ def test_no_type_of_value_causes_a_crash(value: str) -> None:
             write(f"services:\n  a1:\n    <<: {{image: {image}}}\n    {key}: {value}\n  a2: {{image: {image}}}")
             result = init("compose.yaml", "--name", f"{key}-{image}")
             assert result.exit_code in (0, EXIT_BAD_INPUT), (key, result.output)
+
+
+@pytest.mark.parametrize(("given", "port"), [(8000, 8080), (8080, 8080), (9000, 9000)])
+def test_a_published_port_stands_for_the_port_in_the_container(given: int, port: int) -> None:
+    said('one: {build: ., ports: ["8000:8080"]}', None, "--port", str(given))
+    assert load_external_system(str(Path("store.yaml").resolve())).description.http.port == port
+
+
+@pytest.mark.parametrize(
+    ("peer", "has_tls"),
+    [
+        ("https://two:8443", True),
+        ("http://two:8443", False),
+        ("https://two:7000", False),
+        ("https://example.org:8443", False),
+    ],
+)
+def test_replicas_that_name_each_other_with_https_get_tls(peer: str, has_tls: bool) -> None:
+    said(
+        f'one: {{build: ., expose: [8443], environment: {{PEER: "{peer}"}}}}\ntwo: {{build: ., expose: [8443]}}',
+        None,
+        "--replicas",
+        "one,two",
+    )
+    assert load_external_system(str(Path("store.yaml").resolve())).description.http.tls == has_tls

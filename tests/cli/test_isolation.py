@@ -70,3 +70,20 @@ def test_a_requirement_needs_an_sql_level_and_a_model(requirement: str) -> None:
     result = CliRunner().invoke(main, ["isolation", "mariadb", "--require", requirement])
     assert result.exit_code == EXIT_BAD_INPUT
     assert "repeatable-read=snapshot-isolation" in result.output
+
+
+@pytest.mark.parametrize(
+    ("possible", "model", "exit_code"),
+    [
+        ("P4", "cursor-stability", 1),
+        ("P4", "read-committed", 0),
+        ("G1a", "strong-session-read-committed", 1),
+        ("G1a", "read-uncommitted", 0),
+        ("G-single", "causal", 1),
+        ("G2-item", "parallel-snapshot-isolation", 0),
+    ],
+)
+def test_the_fixed_scenes_decide_a_weak_requirement(possible: str, model: str, exit_code: int) -> None:
+    level = LevelResult("read committed", {anomaly.symbol: "hides" for anomaly in ANOMALIES} | {possible: "possible"})
+    assert _conclude([level], requirements={"read committed": model}).exit_code == exit_code
+    assert _conclude([level], requirements={"serializable": model}).exit_code == 0

@@ -38,7 +38,14 @@ def read(text):
         ("1. write: kv {key} {value}", {"request": "kv {key} {value}"}),
         ("- **write:** `kv {key} {value}`", {"request": "kv {key} {value}"}),
         ("(1) write: ann@laptop kv % kv {key} {value}", {"request": "kv {key} {value}"}),
-        ("write: kv {key} '{\n {value}\n}' # it's", {"request": "kv {key} '{ {value} }'"}),
+        ("write: kv {key} '{\n {value}\n}' # it's", {"request": "kv {key} '{\n {value}\n}'"}),
+        ('write: echo "k: {key}\n\n  v: {value}" | kv', {"request": "kv", "input": "k: {key}\n\n  v: {value}\n"}),
+        ("session: kv\nwrite: put {key} '[\n {value}]'", {"session": "kv", "request": "put {key} '[ {value}]'"}),
+        ("write: kv https://localhost:81 {key} {value}", {"request": "kv https://localhost:{port} {key} {value}"}),
+        (
+            "write: kv -h 127.0.0.1 -p 8001 --ca ca.crt {key} {value}",
+            {"request": "kv -h 127.0.0.1 -p {port} --ca ca.crt {key} {value}"},
+        ),
         ("write: echo '[{value}]' | curl --json @- localhost/{key}", {"request": "POST /{key}", "body": ["{value}"]}),
         (
             "write: curl localhost/{key} -d'{\n> \"v\": {value}\n> }'",
@@ -203,3 +210,8 @@ def test_the_form_of_a_table_does_not_depend_on_its_width():
     (entry,) = StoreForms(["4711001"]).entries([table("4711001")])
     assert table("4711001000000").matches(entry.pattern)
     assert not table("4711001", rows=2).matches(entry.pattern)
+
+
+def test_a_list_without_keys_is_pointed_to_its_workload():
+    with pytest.raises(BadInput, match=r"lacks \{key\}.* the workload `records`"):
+        read("write: curl localhost/entries -d {value}")

@@ -136,3 +136,10 @@ def test_a_switchover_needs_a_standby_that_has_caught_up() -> None:
 def test_a_system_without_the_command_is_told_the_key() -> None:
     reason = make_fault("promote", {}).unsupported_reason(RunContext("local", ("n1", "n2"), "store", "primary"))
     assert "add `promote`" in str(reason)
+
+
+def test_an_interrupted_command_is_not_called_wrong(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = OperatedCluster([9, 5, 7])
+    monkeypatch.setattr(cluster, "promote", lambda standby, old_primary: ScriptResult(None, "", is_interrupted=True))
+    evidence = promote(cluster)
+    assert (evidence.effective, evidence.detail) == (False, "`promote` for n3 was interrupted")

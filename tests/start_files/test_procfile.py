@@ -126,6 +126,7 @@ def test_a_script_knows_its_own_path(setting: str) -> None:
             "grep -q a b\nif [ $? = 0 ]; then :; fi\na; echo $?",
             ["grep -q a b\nif [ $? = 0 ]; then :; fi", "a; echo $?"],
         ),
+        ("false | cat\nA=${PIPESTATUS[0]}\ntrue\necho ${?}", ["false | cat\nA=${PIPESTATUS[0]}", "true\necho ${?}"]),
         ("./kv \\\n> log &", ["./kv > log &"]),
         ("A=$(mktemp -d); B=`date`; ./kv $A &", ["A=$(mktemp -d)", "B=`date`", "./kv $A &"]),
         ("A=$(a; b) ./kv; true\nB=$(b) && ./kv &", ["A=$(a; b) ./kv; true", "B=$(b) && ./kv &"]),
@@ -213,3 +214,17 @@ def test_a_label_gives_a_replica_its_restart_command(prompt: str) -> None:
     assert [line.restart for line in with_restarts(Path("Procfile"), lines, pasted)] == ["", "./kv --join"]
     with pytest.raises(BadInput, match="Procfile:3: no line starts n2: name one of n1"):
         with_restarts(Path("Procfile"), lines[:1], pasted)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "docker run -d --name one kv",
+        "cd a && sudo docker run --rm -p 8001:8000 kv",
+        "podman run --name one -itd kv",
+        "docker compose -f kv.yml up",
+    ],
+)
+def test_a_container_is_rejected_before_any_line_runs(line: str) -> None:
+    with pytest.raises(BadInput, match=r"Procfile:2: .* a Compose file"):
+        commands_in(f"docker network create kv\n{line}\n")

@@ -73,13 +73,19 @@ def http_client(name: str, ports: Ports, requests: Mapping[str, str], start: Rep
         has_sql = any(map(is_sql_database, start.compose.databases))
         observe = templates.OBSERVE_DATABASE if has_sql else templates.OBSERVE
         template = templates.APPLICATION + templates.FLOW + observe + templates.ASSERTION
-    client = NewClient(template.format(port=ports, **fields), workloads=workloads)
+    client = NewClient(template.format(server=server_keys(ports, start), **fields), workloads=workloads)
     if start.compose:
         is_database = start.compose.replicas[0] in start.compose.guess.databases
         sentences = client.missing if is_database else client.remarks
         sentences.append(f"The requests in {name}.yaml are examples: change them to those of your service.")
         _ask_for_password(client, start.compose, f"`headers` in {name}.yaml")
     return client
+
+
+def server_keys(ports: Ports, start: ReplicaSetup) -> str:
+    """Return the lines of the section `http` that say how to connect."""
+    tls = "\n  tls: true" if start.compose and start.compose.serves_https(ports) else ""
+    return f"  port: {ports}{tls}"
 
 
 def _example_assertion(compose: ComposeSetup) -> dict[str, str]:

@@ -251,7 +251,8 @@ def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> Learn
     likely_ports = [[port]] if port else ports_of_instances or [_likely_ports(start, lines, None)]
     if start.lines:
         likely_ports = likely_ports_of_replicas(start.lines, likely_ports[0])
-    with draft_description({**start.keys, **_draft_of_client(start, found.usable)}) as name:
+    keys = {name: value for name, value in start.keys.items() if name != "consistency"}  # no experiment depends on it
+    with draft_description({**keys, **_draft_of_client(start, found.usable)}) as name:
         hosts = [service.name for service in instances]
         lesson = Lesson(
             name,
@@ -272,10 +273,9 @@ def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> Learn
 def _leader_port(start: ReplicaSetup, lines: LabelledLines) -> int | None:
     """Return the port of the line `leader:`, as the replicas see it, unless it is that of the write."""
     port = next((example.port for example in lines.shown("leader")), None)
-    if port in (None, lines.first_writes[0].example.port):
+    if port is None or port == lines.first_writes[0].example.port:
         return None
-    published = (published_ports(service.keys) for service in (start.compose.replicas if start.compose else ()))
-    return next((targets[port] for targets in published if port in targets), port)
+    return start.compose.port_inside(port) if start.compose else port
 
 
 def _stated_ports(lines: LabelledLines) -> list[int]:

@@ -12,6 +12,7 @@ from rashomon.cli.compose.choice import Guess, size_of
 from rashomon.cli.new_system.templates import APPLICATION_CAMPAIGN, as_yaml
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.targets import TARGETS
+from rashomon.harness.systems.compose.file import published_ports
 from rashomon.harness.systems.compose.format import ComposeService, Project
 from rashomon.harness.systems.start_lines.lines import StartLine, replica_lines
 
@@ -36,6 +37,22 @@ class ComposeSetup(NamedTuple):
         if len(set(known)) > 1:
             return [port or known[0] for port in ports]
         return known[0] if known else None
+
+    def port_inside(self, port: int) -> int:
+        """Return the port of a replica to which a published port leads. Any other port stays as it is."""
+        if any(port in service.ports for service in self.replicas):
+            return port
+        mappings = (published_ports(service.keys) for service in self.replicas)
+        return next((targets[port] for targets in mappings if port in targets), port)
+
+    def serves_https(self, ports: Ports) -> bool:
+        """Return whether some service names a replica with `https://` and one of these ports."""
+        settings = " ".join(service.settings for service in self.project.services.values())
+        hosts = {host for service in self.replicas for host in service.hosts}
+        return any(
+            host in hosts and int(port or 443) in (ports if isinstance(ports, list) else [ports])
+            for host, port in re.findall(r"https://([\w.-]+)(?::(\d{1,5}))?", settings)
+        )
 
 
 class ReplicaSetup(NamedTuple):

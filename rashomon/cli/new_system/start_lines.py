@@ -19,6 +19,10 @@ from rashomon.secrets.variables import PasswordVariables, UnclearSecret
 from rashomon.start_files.procfile import AFTER_EACH_START, PastedLine, env_file_of, read_start_lines
 
 _MAX_LISTED = 5
+_ONE_SERVER_PER_PROCESS = (
+    "The servers have no commands of their own: let the program start one server, for example with its port as an argument, "
+    "and write a line for each"
+)
 
 
 def setup_from_start_lines(path: Path, client_port: int | None = None) -> ReplicaSetup:
@@ -33,7 +37,8 @@ def setup_from_start_lines(path: Path, client_port: int | None = None) -> Replic
         found = discover(path, pasted, Path.cwd().resolve(), client_port)
     except SeveralServers as error:
         loading = [f"set -a; . ./{name}; set +a"] if (name := env_file_of(pasted)) else []
-        raise ClusterError(f"{error}. {_propose(path, [*loading, *error.lines])}") from None
+        advice = _propose(path, [*loading, *error.lines]) if error.lines else _ONE_SERVER_PER_PROCESS
+        raise ClusterError(f"{error}. {advice}") from None
     replica_by_index = {index: replica for replica, index in replica_lines(found.lines).items()}
     for index, line in enumerate(found.lines):
         ports = f"  (port {', '.join(map(str, line.ports))})" if line.ports else ""

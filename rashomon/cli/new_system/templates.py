@@ -45,7 +45,7 @@ OBSERVE_DATABASE = """\
 
 HTTP = """\
 http:
-  port: {port}
+{server}
   operations:
     # `result` is the path to the value in the JSON response, such as `data.value`. If it is empty, the whole body is the value.
     # If your service responds with status 404 for a missing key, add `results: {{404: null}}`.
@@ -59,7 +59,7 @@ APPLICATION = """\
 # Migrations go into `assemble`, unless the compose file runs them. It runs in a container of {application} after the start.
 # assemble: python manage.py migrate
 http:
-  port: {port}
+{server}
   operations:
     # Creates a record with a unique value. A request that is sent again has the same `request_id`.
     create: {{request: {create}, body: {{item: "{{value}}"}}, headers: {{Idempotency-Key: "{{request_id}}"}}}}

@@ -64,7 +64,7 @@ def for_display(result: RunResult) -> RunResult:
         "case": result.case or directory.name,
         "cluster": result.cluster or "–",
         "nemesis": result.nemesis or "–",
-        "replay": result.replay or f"rashomon replay {directory}",
+        "replay": result.replay or f"rashomon replay {shlex.quote(str(directory))}",
     }
     for name, value in values.items():
         if value and isinstance(value, str):

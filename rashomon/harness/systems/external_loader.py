@@ -98,7 +98,14 @@ def _client_of(description: Description, path: Path, source: ClientClass | None)
     if description.sql is not None:
         has_ended_setup = bool(description.start) and not description.after_each_start
         has_standbys = description.leader_role is not None and not description.routers
-        return DescribedSqlClient(description.sql, has_standbys, description.levels, has_ended_setup)
+        return DescribedSqlClient(
+            description.sql,
+            has_standbys,
+            description.levels,
+            has_ended_setup,
+            directory=path.parent,
+            keeps_server_name=not description.run,
+        )
     return ClassClient(path.parent, description.client, source)
 
 

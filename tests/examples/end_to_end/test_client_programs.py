@@ -56,12 +56,12 @@ def init(trial: Trial, examples: str, program: str, *start: str) -> tuple[int, s
     return trial.run("init", *start, "--name", "store", "--examples", "README.md", "--command", program)
 
 
-def init_line_store(trial: Trial, examples: str, quirks: str) -> tuple[int, str]:
+def init_line_store(trial: Trial, examples: str, quirks: str, *options: str) -> tuple[int, str]:
     assert trial.place
     source = Path(line_store.__file__).read_text().replace('os.environ.get("QUIRKS", "")', repr(quirks))
     (trial.place / "kv").write_text(f"#!{sys.executable} -IS\n{source}")
     (trial.place / "kv").chmod(0o755)
-    return init(trial, examples, "./kv", "--run", "./kv serve $ME")
+    return init(trial, examples, "./kv", "--run", "./kv serve $ME", *options)
 
 
 def learned(project: Path) -> dict[str, Any]:
@@ -120,6 +120,12 @@ def test_a_default_server_leads_to_each_replica_without_root(trial: Trial, proje
     assert learned(project)["default_port"] == 7400
     verdict, output = run(trial, PARTITION, clients={"dedicated_readers": True}, expect={"violation": ["stale read"]})
     assert verdict == "violation", output
+
+
+def test_a_program_is_learned_for_a_weaker_promise(trial: Trial, project: Path) -> None:
+    code, output = init_line_store(trial, WITH_SERVER, "local-reads", "--consistency", "eventual", "--no-trial")
+    assert code == 0 and "rashomon explore" in output, output
+    assert "consistency: eventual" in (project / "store.yaml").read_text()
 
 
 def test_a_program_that_follows_redirects_chooses_its_server(trial: Trial, project: Path) -> None:

@@ -701,7 +701,7 @@ def test_json_output_is_valid_and_safe_to_print(tmp_path: Path) -> None:
         for kind in ("invoke", "ok")
     ]
     (tmp_path / "history.jsonl").write_text("".join(f"{json.dumps(event)}\n" for event in events))
-    completed = rashomon("check", tmp_path / "history.jsonl", "--json")
+    completed = rashomon("check", tmp_path / "history.jsonl", "--json", "--literal")
     assert completed.exit_code == 1, completed.output
     assert re.search("[^\n -~]", completed.stdout) is None
     (result,) = json.loads(completed.stdout)

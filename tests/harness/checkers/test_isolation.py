@@ -56,7 +56,7 @@ CASES = {
 @pytest.mark.parametrize("name", CASES)
 def test_the_strongest_level_is_named_with_the_anomaly_that_forbids_the_next(name: str) -> None:
     text, level, anomaly = CASES[name]
-    result = check(events(text), "isolation")
+    result = check(events(text), "isolation", literal=True)
     known = [level for level in result.statistics["strongest"] if level == "strict-serializable" or "strong" in level]
     assert known == result.statistics["strongest"]  # nothing contradicts the order of time
     assert [level.removeprefix("strong-").removeprefix("strict-") for level in known] == (
@@ -68,7 +68,7 @@ def test_the_strongest_level_is_named_with_the_anomaly_that_forbids_the_next(nam
     assert result.allowed == (result.findings if is_read_committed else [])
     for model in MODELS:
         fits = level != "none" and MODEL_OF[level].level >= model.level
-        assert check(events(text), model.name).verdict == ("valid" if fits else "violation"), model.name
+        assert check(events(text), model.name, literal=True).verdict == ("valid" if fits else "violation"), model.name
 
 
 def test_a_stale_read_violates_only_real_time_order() -> None:

@@ -29,7 +29,7 @@ def test_read_committed_allows_a_second_read_to_see_another_commit(text: str) ->
 
 @pytest.mark.parametrize("text", ["x~7", "x=7", "+x1 | +x2 | x=1,2 | x=2,7", "+x1 | y=1", "+x1 | ! +x2 | x=1 | x=2,7"])
 def test_an_unwritten_value_violates_read_uncommitted(text: str) -> None:
-    (finding,) = check(events(text), "read-uncommitted").findings
+    (finding,) = check(events(text), "read-uncommitted", literal=True).findings
     assert finding.anomaly == "value from nowhere"
 
 

@@ -307,7 +307,7 @@ def test_only_the_longest_list_of_a_key_is_kept(tmp_path: Path) -> None:
         [["r", "x"], ["w", "x"], ["w", "y", 2]],
         [["r", "x", None]],
         [["w", "y", 2], ["w", "x", 1]],
-        [["r", "z", None], ["increment", "x", None]],
+        [["r", "x", None], ["increment", "x", None]],
     ],
 )
 def test_a_completion_may_add_to_its_invocation(tmp_path: Path, kind: str, invoked: list[Any]) -> None:

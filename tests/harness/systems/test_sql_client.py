@@ -42,10 +42,12 @@ class ScriptedSession(SqlSession):
             "upsert": "native",
             "levels": ["read committed", "serializable"],
             "after_create": [],
+            "keeps_server_name": False,
         }
         self.connect("n1", 1)
 
-    def open(self, url, timeout): ...
+    def open(self, url, timeout):
+        self.url = url
 
     def close(self): ...
 
@@ -235,8 +237,9 @@ def test_no_other_address_takes_the_place_of_the_replica(monkeypatch):
 
     monkeypatch.setattr(psycopg, "connect", connect)
     session = PostgreSQLSession()
-    session.options = {"url": f"{URL}?hostaddr=127.0.0.1", "port": None, "secrets": {}}
-    with pytest.raises(ConnectionError, match="host=n2 hostaddr=''"):
+    session.options = {"url": f"{URL}?hostaddr=127.0.0.1", "port": None, "secrets": {}, "keeps_server_name": True}
+    monkeypatch.setattr("socket.gethostbyname", {"n2": "10.77.0.2"}.get)
+    with pytest.raises(ConnectionError, match=r"host=localhost hostaddr='10\.77\.0\.2'"):
         session.connect("n2", 1)
 
 
@@ -392,3 +395,18 @@ def test_one_level_and_reads_on_the_primary_alone(tmp_path):
 def test_an_append_uses_the_form_that_sharded_tables_accept(scheme, value, upsert):
     options = {"tables": 1, "lookup": "primary", "upsert": upsert}
     assert f"val = {value}" in statements_of(scheme, ["t"], options, 0, ["append", "x", 1])[0]
+
+
+@pytest.mark.parametrize(("keeps_server_name", "name"), [(True, "localhost"), (False, "n2")])
+def test_tls_uses_the_files_of_the_project_and_the_name_in_the_url(tmp_path, keeps_server_name, name):
+    (tmp_path / "ca.pem").touch()
+    session = ScriptedSession()
+    url = f"{URL}?sslmode=verify-full&sslrootcert=ca.pem&application_name=ca.pem"
+    session.options |= {"url": url, "directory": str(tmp_path), "keeps_server_name": keeps_server_name}
+    session.connect("n2", 1)
+    assert (session.host, session.url.servers) == ("n2", ((name, "5432"),))
+    assert session.url.parameters == {
+        "sslmode": "verify-full",
+        "sslrootcert": str(tmp_path / "ca.pem"),
+        "application_name": "ca.pem",
+    }

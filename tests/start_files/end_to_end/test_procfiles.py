@@ -200,6 +200,7 @@ def test_a_file_that_a_replica_needs_and_changes_is_named(project: Path) -> None
         (["./store 8001 a", "./store 8001 b"], snapshot("so give each replica its own ports")),
         (["./store 8001 a & ./store 8002 b"], snapshot("starts 2 servers, which faults cannot separate")),
         (["./store > log 2>&1 &"], snapshot("; remove `> log` to see why")),
+        (["./store 8001 a &", "read -r", "kill %1"], snapshot("remove it, and any later lines that stop the servers")),
         (["true"], snapshot("every line of Procfile has ended")),
         (["cp /bin/sleep built; ./built 99 & ./store 8001 a"], snapshot("builds built at every start")),
         (["echo waiting; sleep 99"], snapshot("has neither ended nor listened on a fixed port within 5 s (waiting)")),
@@ -212,6 +213,23 @@ def test_a_line_that_cannot_be_tested_is_named(
     with pytest.raises(ClusterError) as error:
         discover(project, *lines)
     assert message in wording(str(error.value))
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+def test_no_lines_are_proposed_for_servers_without_a_command(project: Path, method: str) -> None:
+    (project / "cluster.py").write_text(
+        "import multiprocessing, socket\n"
+        "def serve(port):\n"
+        "    server = socket.create_server(('127.0.0.1', port))\n"
+        "    while True: server.accept()\n"
+        "if __name__ == '__main__':\n"
+        "    for port in (8001, 8002):\n"
+        f"        multiprocessing.get_context('{method}').Process(target=serve, args=(port,)).start()\n"
+    )
+    (project / "start.txt").write_text(f"{sys.executable} cluster.py\n")
+    with pytest.raises(ClusterError, match=r"starts 2 servers.* let the program start one server"):
+        setup_from_start_lines(Path("start.txt"))
+    assert not (project / "start.lines").exists()
 
 
 @pytest.mark.timeout(600)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from typing import Any, Literal
 
@@ -22,6 +23,7 @@ _KEEP_SECONDS = 10.0
 """How long a session is kept while it is idle, starting or refusing, in addition to the time for a restart."""
 _STARTS_PER_RESTART = 15
 """A client whose sessions keep failing spends at most one part in this many of its time on starting them."""
+_QUOTED = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'""")
 
 
 class CommandResponse(DescriptionPart):
@@ -74,7 +76,7 @@ class CommandRequest(DescriptionPart):
                 raise validation_error("the command has no program: add one", place)
         except ValueError as error:
             raise validation_error(f"cannot split the command into words ({error}): fix its quotes", place) from None
-        if "\n" in self.request and not self.session:
+        if "\n" in _QUOTED.sub("", self.request) and not self.session:
             raise validation_error("only a `session` takes several lines: write one command", "request")
         for key in ("session", "input") if self.session else ():
             if used := sorted(placeholders_in(getattr(self, key)).intersection(HTTP_ARGUMENTS)):

@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from importlib import import_module
+from pathlib import Path
 from typing import Any
 
 from rashomon.faults import timing
@@ -67,9 +68,21 @@ class DescribedSqlClient(ClientInterface):
     }
 
     def __init__(
-        self, section: SqlDescription, has_standbys: bool, levels: Mapping[str, str], has_ended_setup: bool
+        self,
+        section: SqlDescription,
+        has_standbys: bool,
+        levels: Mapping[str, str],
+        has_ended_setup: bool,
+        *,
+        directory: Path = Path(),
+        keeps_server_name: bool = False,
     ) -> None:
-        """Without `has_ended_setup`, a script or a service may still be creating the user when the cluster has started."""
+        """Without `has_ended_setup`, a script or a service may still be creating the user when the cluster has started.
+
+        The files in the URL are relative to `directory`. With `keeps_server_name`, certificates are verified against the
+        host in the URL, because the replicas were set up without knowing their names in a test.
+        """
+        self._tls_settings = {"directory": str(directory), "keeps_server_name": keeps_server_name}
         self._has_ended_setup = has_ended_setup
         self.section = section
         self._levels = levels
@@ -115,7 +128,7 @@ class DescribedSqlClient(ClientInterface):
         return lines
 
     def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
-        settings = {**options, **self.section.model_dump(), "has_standbys": self._has_standbys}
+        settings = {**options, **self.section.model_dump(), **self._tls_settings, "has_standbys": self._has_standbys}
         settings["levels"] = list(self._levels_in_use(options))
         settings["isolation"] = settings["levels"][-1]
         return str(PACKAGE_DIRECTORY / "systems" / _CLASS_BY_SCHEME[self._scheme]), settings

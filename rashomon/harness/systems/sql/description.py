@@ -35,7 +35,8 @@ class SqlDescription(DescriptionPart):
 
     url: str = Field(
         description="The protocol, user, database and parameters, as in `postgresql://postgres@localhost:5432/postgres`. Each "
-        "replica takes the place of the host. The URL must not have a password."
+        "replica takes the place of the host. With `start` or `compose`, certificates are still verified against that host. "
+        "Files are relative to the description. The URL must not have a password."
     )
     port: _Port | list[_Port] | None = Field(
         default=None,
