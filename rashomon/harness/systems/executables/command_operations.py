@@ -47,7 +47,8 @@ IGNORED = "command ignored lines"
 _ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 _IN_QUOTES = re.compile(r'"\{(key|value|old|new)\}"')
 _LABELED_WORD = re.compile(r"""([A-Za-z_][\w-]*)"?[ \t]*[:=][ \t]*"?([^\s",]+)""")
-_MESSAGE = re.compile(r"(?i)\W*[\w.]*(?:msg|message|error|exception|reason)\W*:.*\w \w")
+_MESSAGE = re.compile(r"(?i)\W*[\w.]*(?:msg|message|error|exception|reason)\W*:.*\w \w|\w+: \(\d+\) ")
+"""Matches the message of an error, such as `error: no leader` or `curl: (60) SSL certificate problem`."""
 _MAX_WORDS = 100
 _idle_sessions = command_processes.IdleSessions()
 

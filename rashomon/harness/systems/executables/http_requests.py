@@ -44,6 +44,7 @@ else:  # this Python may not have Rashomon installed
 if TYPE_CHECKING:
     from rashomon.harness.systems.executables.http_templates import RequestTemplate
 
+_UNSAVED_ADVICE = ": save a first value in `login`, or send it in `http.headers`, where it is left out until it exists"
 _MAX_REDIRECTS = 10
 _SECRET_COOKIE = re.compile(r"\d|.{12}")
 """Matches the value of a cookie unless it is a short word such as `default`, which a log may contain anyway."""
@@ -242,7 +243,8 @@ class UserRequests:
         """Send a request, and follow its redirects. `values` has what the user has not saved. `path` replaces the request's."""
         path, values = path or self.path_of(request, user, values), self._all_values(request, user, values)
         if missing := [name for name in request["needs"] if name not in values]:
-            raise NotDone(f"{request['request']} was not sent, because its user has not saved {{{missing[0]}}}")
+            advice = _UNSAVED_ADVICE if request["is_operation"] else ""
+            raise NotDone(f"{request['request']} was not sent, because its user has not saved {{{missing[0]}}}{advice}")
         headers = self.headers(request["headers"], values)
         body = self._encode_body(request, values, headers)
         host = self._host

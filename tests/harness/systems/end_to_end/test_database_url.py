@@ -177,6 +177,32 @@ def test_a_violated_promise_fails_the_command_and_is_saved(postgresql, tmp_path)
 
 
 @pytest.mark.long
+def test_a_weak_requirement_is_checked_with_the_fixed_scenes(postgresql):
+    arguments = ["--seconds", "0", "--require", "read-committed=cursor-stability"]
+    result = CliRunner().invoke(main, ["isolation", url(postgresql), *arguments])
+    assert result.exit_code == 1, result.output
+    assert "cursor-stability, a fixed scene shows the anomaly `lost update`" in " ".join(result.output.split())
+
+
+@pytest.mark.long
+def test_an_interrupted_search_keeps_its_findings(postgresql, tmp_path, monkeypatch):
+    add_proof = SceneSearch._add_proof
+
+    def interrupt_after_finding(search, *arguments):
+        add_proof(search, *arguments)
+        monkeypatch.setattr(SceneSearch, "_add_proof", add_proof)
+        os.kill(os.getpid(), signal.SIGINT)
+
+    monkeypatch.setattr(SceneSearch, "_add_proof", interrupt_after_finding)
+    arguments = ["--seconds", "10000", "--require", "read-committed=serializable", "--results", str(tmp_path)]
+    result = CliRunner().invoke(main, ["isolation", url(postgresql), *arguments])
+    assert result.exit_code == 1, result.output
+    assert "in the literature" in result.output
+    assert list(tmp_path.glob("isolation/*/read-committed-*.sql"))
+    assert tables(postgresql) == ["kv"]
+
+
+@pytest.mark.long
 def test_a_run_that_is_terminated_during_a_partition_leaves_no_table_and_no_password(postgresql, tmp_path):
     trial = Trial(tmp_path)
     campaign = f"""
