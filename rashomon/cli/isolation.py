@@ -167,7 +167,12 @@ def isolation_command(
     if as_json:
         generated = {report.level: {**asdict(report), "seed": seed} for report in reports}
         fields = [
-            {**level._asdict(), "literature": level.literature, "generated": generated.get(level.name)}
+            {
+                **level._asdict(),
+                "literature": level.literature,
+                "generated": generated.get(level.name),
+                "violations": [run.label for run in _violations(level, requirements)],
+            }
             for level in levels
         ]
         click.echo(json.dumps(fields, indent=2))

@@ -416,3 +416,10 @@ def test_a_retry_explains_an_old_value_but_no_vanished_key(change, result, expec
         {"f": "read", "type": "ok", "call": 5, "return": 6, "result": result},
     ]
     assert may_come_from_resending(Finding("linearizable", "stale read", "", operations=operations)) == expected
+
+
+def test_the_error_of_curl_is_quoted_instead_of_its_help():
+    error = "curl: (60) SSL: no alternative certificate subject name matches"
+    assert command_operations.telling_lines([error, "More details here:", "To learn more, visit", "the web page."]) == [
+        error
+    ]

@@ -105,6 +105,14 @@ def test_clients_share_a_login_and_repeat_it_after_a_401(connect):
     assert redact.redact("token-number-1 and token-number-2") == "*** and ***"
 
 
+def test_a_value_that_nothing_has_saved_yet_is_explained(connect):
+    session = connect(
+        'operations: {create: {request: POST /notes, body: ["{value}", "{clock}"], save: {clock: clock}}}'
+    )
+    assert "has not saved {clock}: save a first value in `login`" in str(call(session, "create", "a"))
+    assert not connect.requests
+
+
 def test_a_401_after_a_fresh_login_is_not_repeated(connect):
     session = connect(TOKENS.replace("{token}", "none", 1))
     connect.application.user_by_token = type("Forgetful", (dict,), {"__setitem__": lambda *_: None})()
