@@ -161,7 +161,7 @@ def _with_cases(entry: ResultEntry, cases: tuple[ExploredCase, ...], seconds: fl
         as_expected=bool(cases) and all(case.as_expected for case in cases),
         figures=f"took {format_seconds(seconds)}",
         cases=cases,
-        case=f"exploration of {'; '.join(case.case for case in cases)}",
+        case=f"exploration of {'; '.join(case.case for case in cases)}" if cases else "exploration",
         system=_list(split_case(case.case).system for case in cases),
         faults="randomized",
         anomalies=tuple(dict.fromkeys(name for case in cases for name in case.anomalies)),

@@ -94,5 +94,5 @@ def test_an_active_search_shows_its_current_run(run, client, tmp_path):
     run.work(6)
     with locked(search):
         page = client.get("/nightly/explore/").text
-    assert "Explored 0 runs" in page and 'href="/nightly/run/"' in page and "n1 leader" in present(page)
+    assert "<h1>exploration</h1>" in page and 'href="/nightly/run/"' in page and "n1 leader" in present(page)
     assert not present(client.get("/nightly/explore/").text)

@@ -99,7 +99,7 @@ def read_compared_run(directory: Path) -> ComparedRun:
         is_randomized=bool(run.spec) and not run.spec.get("scenario"),
         is_real=bool(run.spec) and not system.cluster_kind(result.cluster).is_simulated,
         figures=figures,
-        violation=worst and Line(worst.ended, "violation", f"{worst.lines.label}: {worst.lines.headline}"),
+        violation=Line(worst.ended, "violation", f"{worst.lines.label}: {worst.lines.headline}") if worst else None,
         started=format_date(result.started),
         warnings=warnings,
     )
