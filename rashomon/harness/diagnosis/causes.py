@@ -134,7 +134,11 @@ def _rival_leaders(proof: TimedProof) -> FoundCause | None:
     last_ns = max((commit.get("return") or 0 for commit in commits), default=0)
     since = ((proof.timeline.leading_since(commit.get("replica") or "", last_ns), commit) for commit in commits)
     have_led = all(since_ns is not None and since_ns <= (commit.get("return") or 0) for since_ns, commit in since)
-    rivals = proof.timeline.describe_rivals(replicas, last_ns) if have_led else ""
+    # A replica that has stepped down before its stale read is no longer misled by its role.
+    still_leads = (
+        not proof.read or is_lasting(proof.finding) or proof.timeline.may_lead(proof.reader, proof.read["call"])
+    )
+    rivals = proof.timeline.describe_rivals(replicas, last_ns) if have_led and still_leads else ""
     return FoundCause(rivals, replicas=replicas) if rivals else None
 
 

@@ -100,6 +100,12 @@ def test_a_write_that_a_follower_forwards_to_another_follower_is_only_mentioned(
     assert mention_times(run) == [1002]
 
 
+def test_the_only_receiver_of_an_acknowledged_write_has_applied_it_whatever_its_status_says():
+    run = written("n2")
+    run.send(1002, "n2", "n3", APPEND)
+    assert mention_times(run) == []
+
+
 def test_a_follower_can_pass_on_a_copy_once_it_has_received_one():
     run = written("n2")
     for at in (1004, 1008):

@@ -244,8 +244,15 @@ def lead_together(run):
 def test_a_former_leader_and_its_successor_are_rivals(run):
     lead_together(run)
     run.write(2000, "n2", NEW)
-    run.read(6000, "n1", OLD)
+    run.read(4000, "n1", OLD)
     assert cause_of(run, anomaly="stale read") == ("n1 and n2 were both leaders", "n2", "n1")
+
+
+def test_two_leaders_do_not_explain_a_read_after_one_has_stepped_down(run):
+    lead_together(run)
+    run.write(2000, "n2", NEW)
+    run.read(6000, "n1", OLD)
+    assert cause_of(run, anomaly="stale read") is None
 
 
 def cause_of_transactions(run, *transactions):

@@ -151,11 +151,19 @@ class SightedValue:
         return bytes(request[max(0, request_line) :])
 
     def _is_misdirected(self, message: SentMessage) -> bool:
-        """Return whether a follower has forwarded its client's write to another follower."""
+        """Return whether a follower has forwarded its client's write to another follower.
+
+        If the write was acknowledged although no leader had sent or received it, the status of its receiver was merely late.
+        """
         if message.source != self.entry or self._first_arrival_ns.get(self.entry, float("inf")) <= message.time_ns:
             return False
         may_lead = self._timeline.may_lead
-        return not (may_lead(message.source, message.time_ns) or may_lead(message.target, message.time_ns))
+        if may_lead(message.source, message.time_ns) or may_lead(message.target, message.time_ns):
+            return False
+        earlier = (other for other in self.traffic.messages if other.time_ns <= end_ns(self.write))
+        return self.write.type != "ok" or any(
+            may_lead(node, other.time_ns) for other in earlier for node in (other.source, other.target)
+        )
 
     def _is_argument(self, message: SentMessage) -> bool:
         """Return whether a message may belong to another operation with the value, and not to the write's replication."""
