@@ -143,6 +143,8 @@ class PrintedClientCheck(ClientCheck):
 
     def check_new(self, cases: Sequence[RunSpec]) -> CheckedClients:
         checked = super().check_new(cases)
+        if self._shared:
+            self._shared.violations = checked.violations
         if checked.blocking is not None:
             interrupted = "[yellow]Interrupted[/]: the campaign was not started."
             self._out.print(interrupted if self.interrupt.is_set() else "The campaign was not started.")

@@ -107,9 +107,9 @@ def run_command(
         with loading_campaign(campaign, results, dry_run):
             is_description = describes_system(campaign)
             load = load_description if is_description else load_campaign
-            cases = load(campaign, overrides)
-            reject_ignored_overrides(overrides, cases)
-            cases = select_cases(cases, only)
+            all_cases = load(campaign, overrides)
+            reject_ignored_overrides(overrides, all_cases)
+            cases = select_cases(all_cases, only)
         if dry_run:
             fields["planned"] = [case.model_dump(mode="json") for case in cases]
             for case in cases:
@@ -117,8 +117,9 @@ def run_command(
                 click.echo(case.as_yaml(), nl=False)
             return
         from rashomon.cli.campaign import run_campaign  # slow to import, and not needed by --dry-run
-        from rashomon.harness.runs.campaign_junit import starting
+        from rashomon.harness.runs.campaign_junit import forget_removed_cases, starting
 
+        forget_removed_cases(all_cases, results, keeps_other_seeds=seed is not None)
         with starting(cases, results):
             check_requirements(cases)
         with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):
@@ -142,10 +143,12 @@ def run_command(
 def _rerun_command(campaign: Path, overrides: Overrides, result: RunResult) -> str:
     """Return the command that runs one case of the campaign again, in any checkout."""
     from rashomon.cli.output.ci import campaign_name  # slow to import
+    from rashomon.harness.runs.campaign import CHECK_CASE
 
+    is_case = not result.case.startswith(CHECK_CASE)
     options = {
-        "--only": without_seed(result.case),
-        "--seed": result.seed,
+        "--only": without_seed(result.case) if is_case else None,
+        "--seed": result.seed if is_case else None,
         "--cluster": overrides.cluster,
         "--duration": overrides.duration_seconds,
         "--replicas": overrides.replicas,

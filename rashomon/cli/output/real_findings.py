@@ -194,6 +194,8 @@ def describe_trial(search: Search, trial: Trial) -> str:
         return f"{case.case}, again alone {size}"
     if trial.purpose == "confirmation":
         return f"{case.case}, again with the full wait for missing data {size}"
+    if trial.purpose == "client check":
+        return f"{case.case}, from the check of the client {size}"
     if trial.purpose == "recheck":
         return f"{case.case}, to see whether the earlier finding ({trial.words}) recurs {size}"
     if trial.purpose == "regression":

@@ -10,7 +10,7 @@ In a search, each finding is a test case too. It passes if it is expected or acc
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
@@ -65,6 +65,13 @@ def update_junit_file(campaign: Path, cases: Iterable[Element], removed: Iterabl
         for case in removed:
             newest.pop(_identity(case), None)
         return write_junit_file(campaign, campaign.name, [*newest.values()])
+
+
+def remove_other_cases(campaign: Path, cluster: str, is_current: Callable[[str], bool]) -> None:
+    """Remove the entries for one kind of cluster whose names the campaign no longer has, with those of their findings."""
+    cases = (case for case in _earlier_cases(campaign) if _property(case, "cluster") == cluster)
+    if removed := [case for case in cases if not is_current(_property(case, _PART_OF) or case.get("name", ""))]:
+        update_junit_file(campaign, [], removed)
 
 
 def _earlier_cases(campaign: Path) -> list[Element]:

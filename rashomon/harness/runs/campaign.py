@@ -15,13 +15,17 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.outcome import ExecutedRun, Tally, conclude, run_set_aside
 from rashomon.harness.report import ensure_index, write_index
+from rashomon.harness.report.junit import case_of_run
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.campaign_junit import record_run
+from rashomon.harness.runs.campaign_junit import record_errors, record_run
+from rashomon.harness.runs.client_check import CheckViolation
 from rashomon.harness.runs.directories import campaign_directory, check_results_writable
 from rashomon.harness.runs.results import count_faults
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec.run import RunSpec
+
+CHECK_CASE = "check of the client"
 
 
 class CampaignRunner:
@@ -35,6 +39,7 @@ class CampaignRunner:
         """Whether the remaining cases are skipped after a case that fails or does not end as expected."""
         self.client_bugs: Mapping[str, str] = {}
         """The bug that the client check found in each faulty client, by system."""
+        self.check_violations: Sequence[CheckViolation] = ()
         self.runs: list[RunResult] = []
         """The result of each case that was started, including the runs that failed."""
         self.errors: list[RashomonError] = []
@@ -62,6 +67,9 @@ class CampaignRunner:
 
     def show_early_stop(self, not_started: int) -> None:
         """Show that the remaining cases are skipped, because a case did not end as expected."""
+
+    def show_check_violation(self, violation: CheckViolation) -> None:
+        """Show a violation in the check of a client that no case has shown."""
 
     def run(self) -> None:
         """Run the cases in order. A failed case stops the campaign only if `stops_at_unexpected` is set.
@@ -99,6 +107,17 @@ class CampaignRunner:
             if self.stops_at_unexpected and not result.as_expected and waiting:
                 self.show_early_stop(len(waiting))
                 break
+        self._add_check_violations()
+
+    def _add_check_violations(self) -> None:
+        """List the check of a client as a further run, if it alone has shown that its system is broken."""
+        broken = {run.system.name for run in self.runs if Tally.from_result(run).has_unexpected_violation}
+        for violation in self.check_violations:
+            if violation.case.system.name not in broken:
+                self.show_check_violation(violation)
+                result = replace(violation.result, case=f"{CHECK_CASE}: {violation.result.case}")
+                self.runs.append(result)
+                record_errors(campaign_directory(self.results, self.cases[0].campaign), [case_of_run(result)])
 
     def _representative(self, last: RunResult, seeds: Sequence[RunSpec]) -> RunResult:
         """Return the run that stands for the seeds of `until_violation`, none of which has ended the search."""

@@ -14,10 +14,18 @@ from pathlib import Path
 from typing import Any
 from xml.etree.ElementTree import Element
 
+from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.cases import MAX_CASES
 from rashomon.harness.errors import BadInput, RashomonError
 from rashomon.harness.report.job_summary import SUMMARY_FILE
-from rashomon.harness.report.junit import JUNIT_FILE, case_of_run, case_without_run, update_junit_file, write_junit_file
+from rashomon.harness.report.junit import (
+    JUNIT_FILE,
+    case_of_run,
+    case_without_run,
+    remove_other_cases,
+    update_junit_file,
+    write_junit_file,
+)
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.spec.run import RunSpec
@@ -46,6 +54,16 @@ def record_without_run(cases: Sequence[RunSpec], results: Path, reason: str = UN
     record_errors(directory, [_without_run(case, reason) for case in cases])
     with suppress(OSError):
         (directory / SUMMARY_FILE).unlink()
+
+
+def forget_removed_cases(cases: Sequence[RunSpec], results: Path, keeps_other_seeds: bool) -> None:
+    """Remove the entries of cases that were renamed or deleted. `cases` is the whole campaign, not a selection."""
+    name_of = without_seed if keeps_other_seeds else str
+    names = {name_of(case.case) for case in cases}
+    directory = campaign_directory(results, cases[0].campaign)
+    with suppress(OSError):  # the first run reports a directory that is not writable
+        for cluster in {case.cluster for case in cases}:
+            remove_other_cases(directory, cluster, lambda name: name_of(name) in names)
 
 
 def record_errors(directory: Path, errors: Sequence[Element]) -> None:

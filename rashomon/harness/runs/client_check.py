@@ -2,7 +2,7 @@
 
 The short check precedes the first run. It sends operations to every replica of a healthy cluster, and then tests whether the
 client understands the responses (`meaning_probe.py`). Replication can cause a violation there, which says nothing about the
-client.
+client. It is a finding in the system, and the command that has started the check reports it.
 
 The thorough check follows a finding that a client could have caused. It runs a single replica while the clients' connections
 are reset, delayed and refused. The replica is never stopped, so a violation usually points to a bug in the client. An embedded
@@ -17,9 +17,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 from rashomon.harness.campaign.checks import checkers_of_values
+from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.load import Overrides, parse_campaign
 from rashomon.harness.checkers.linearizable import Linearizable
@@ -65,6 +66,13 @@ _VIRTUAL_RATE = 500.0
 """Replaces the default rate of virtual time. A resent write shows only if other clients use its key between the attempts."""
 
 
+class CheckViolation(NamedTuple):
+    """A run of the short check with a violation that the campaign neither accepts nor expects."""
+
+    case: RunSpec
+    result: RunResult
+
+
 @dataclass(frozen=True)
 class ClientVerdict:
     """The result of checking the client of one system."""
@@ -81,6 +89,7 @@ class ClientVerdict:
     """The directory of the check's run. None if the verdict comes from an earlier check."""
     is_misunderstanding: bool = False
     """Whether the client misunderstands a response of the healthy cluster, so that every run would accuse the system."""
+    violation: CheckViolation | None = None
 
     @property
     def may_need_peers(self) -> bool:
@@ -101,6 +110,7 @@ class CheckedClients:
     """The verdict that prevents the campaign from starting: the check was interrupted, a system could not be started, or
     an operation of a client never works or is misunderstood.
     """
+    violations: list[CheckViolation] = field(default_factory=list)
 
 
 class ClientCheck:
@@ -139,6 +149,8 @@ class ClientCheck:
                 break
             if verdict.exit_code == EXIT_VIOLATION:
                 checked.bug_by_system[name] = verdict.problem
+            if verdict.violation:
+                checked.violations.append(verdict.violation)
         return checked
 
     def _check_before_runs(self, system: str, cases: Sequence[RunSpec]) -> ClientVerdict:
@@ -169,12 +181,16 @@ class ClientCheck:
         }
         data = {**read_document(_CLUSTER_CAMPAIGN).data, **stated}
         (check,) = parse_campaign(data, _CLUSTER_CAMPAIGN, is_generated=True)
-        check = _with_lowest_load(check, cases).model_copy(update={"probes_client": True})
+        check = _with_lowest_load(check, cases).model_copy(update={"probes_client": True, "accept": case.accept})
         outcome, directory = self.run_case(_TITLE, check)
         verdict = self._verdict(check, outcome, directory)
-        if verdict.exit_code == EXIT_AS_EXPECTED:
-            checked_clients.mark_passed_on_cluster(case)
-            if isinstance(outcome, RunResult) and outcome.verdict == "unknown":
+        if verdict.exit_code == EXIT_AS_EXPECTED and isinstance(outcome, RunResult):
+            is_unexpected = case.expect == "valid" or Expectation.from_spec(case).unexpected(outcome.anomalies)
+            if outcome.verdict == "violation" and is_unexpected:
+                verdict = replace(verdict, violation=CheckViolation(check, outcome))
+            else:
+                checked_clients.mark_passed_on_cluster(case)
+            if outcome.verdict == "unknown":
                 (directory / "junit.xml").unlink(missing_ok=True)  # CI would show the passed check as an error
         self.show_verdict(_TITLE, check, outcome, verdict)
         return verdict

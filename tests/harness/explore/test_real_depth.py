@@ -14,7 +14,7 @@ from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.outcomes import measure_coverage
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.state import RunCoverage
-from rashomon.harness.explore.real.values import Acceptance, learn_acceptance
+from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING, Acceptance, learn_acceptance
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads.value_kinds import value_of_kind
@@ -155,6 +155,14 @@ def test_a_run_with_stages_and_values_is_resumed_and_reduced(tmp_path):
         ["without kill at 4 s", "without kill at 14 s", "without kill at 22 s", "only small integers"]
     )
     assert "value_kinds" not in search.subjects[0].case(versions["only small integers"]).workload.options
+
+
+@pytest.mark.parametrize(("length", "expected"), [(None, "harmful"), (255, "accepted")], ids=["unchanged", "truncated"])
+def test_a_violation_in_a_test_of_values_is_repeated_unless_a_value_was_changed(length, expected):
+    values = [value_of_kind(kind, 1000001) for kind in SHARES_FOR_LEARNING]
+    reads = [operation("read", result=value[:length] if isinstance(value, str) else value) for value in values]
+    operations = [*(operation(value=value) for value in values * 8), *reads]
+    assert learn_acceptance(operations, has_violation=True)["unicode"] == expected
 
 
 def test_a_kind_is_accepted_if_any_replica_returns_it_unchanged():

@@ -85,6 +85,14 @@ def test_missing_data_at_the_end_of_the_time_is_left_to_the_next_invocation(expl
     assert (result.exit_code, [trial.purpose for trial in trials]) == (0, ["confirmation"])
 
 
+def test_a_violation_next_to_missing_data_is_a_numbered_finding(explore):
+    missing = violation(damage("missing write", "crash", is_confirmed=False), proved=damage("stale read", "crash"))
+    missing = replace(missing, anomalies=["stale read"])
+    result, _ = explore(1, lambda search_runner, _: VALID if search_runner.search.state.runs else missing)
+    assert result.exit_code == 1
+    assert [finding["anomalies"] for finding in json.loads(result.stdout)["findings"]] == [["stale read"]]
+
+
 def test_the_attempts_to_confirm_a_doubt_add_up_over_invocations(explore):
     doubt = RunOutcome("unknown", "lost", "folder", set_aside="load", doubted=[damage("lost write", "crash")])
     nights = [

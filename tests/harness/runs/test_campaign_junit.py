@@ -109,6 +109,16 @@ def test_cases_after_an_interruption_are_errors_until_they_have_run(monkeypatch)
     assert command("--seed", "3") == 0 and [*map(bool, problems())] == [False, True, False]
 
 
+def test_a_case_that_the_campaign_no_longer_has_is_removed():
+    checks = 'checks: {checkers: ["tests.support.made_up_checkers:AlwaysViolation"]}'
+    Path("ours.yaml").write_text(CAMPAIGN.replace("[1, 2, 3]", "[1, 4]") + checks)
+    assert command() == 1 and [*map(bool, problems())] == [True, True]
+    Path("ours.yaml").write_text(CAMPAIGN)
+    assert command("--only", "seed 2") == 0 and [*map(bool, problems())] == [True, False]
+    assert command("--seed", "9") == 0 and [*map(bool, problems())] == [True, False, False]
+    assert command() == 0 and problems() == ["", "", ""]
+
+
 def test_a_search_for_a_violation_is_one_test_case():
     checks = 'checks: {checkers: ["tests.support.made_up_checkers:AlwaysViolation"]}'
     Path("ours.yaml").write_text(f"{CAMPAIGN}expect: violation\nuntil_violation: true\n{checks}")

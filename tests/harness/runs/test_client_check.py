@@ -130,6 +130,21 @@ def test_a_violation_on_the_whole_cluster_is_not_blamed_on_the_client(tmp_path):
     assert (checked_clients.blocking, checked_clients.bug_by_system) == (None, {})
 
 
+def test_a_violation_in_the_check_is_reported_until_a_check_has_none(tmp_path):
+    check = ScriptedCheck(tmp_path, found("linearizable", type="ok"))
+    for _ in range(2):
+        (violation,) = check.check_new(cases_of(tmp_path)).violations
+        assert violation.result is check.outcome
+    assert len(check.check_new(cases_of(tmp_path, expect={"violation": "lost write"})).violations) == 1
+    assert check.check_new(cases_of(tmp_path, expect="violation")).violations == []
+
+
+def test_the_check_accepts_what_the_campaign_accepts(tmp_path):
+    cases = cases_of(tmp_path, accept=[{"stale_seconds": 1, "reason": "Backups cache responses."}])
+    (violation,) = ScriptedCheck(tmp_path, found("linearizable", type="ok")).check_new(cases).violations
+    assert violation.case.accept == cases[0].accept != ()
+
+
 def finding_of(directory, cases, **changes):
     stored = {
         **found("linearizable", type="ok"),

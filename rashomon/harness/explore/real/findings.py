@@ -92,6 +92,9 @@ def add_findings(state: SearchState, trial: Trial, outcome: RunOutcome) -> list[
     """Add the damage of the latest run to the findings. Return the unconfirmed damage that no finding explains."""
     if not (damage := damage_of(trial, outcome)):
         return []
+    is_listed = state.findings_of(trial.subject) or any(item.is_confirmed for item in damage)
+    if outcome.verdict == "violation" and outcome.proved and not is_listed:
+        damage.append(outcome.proved)  # the run fails the search, even if its missing data turns up in a repeat
     latest = [_new_sighting(state, trial, outcome, item, len(state.runs) - 1) for item in damage]
     state.sightings += latest
     members_by_number = _update_findings(state, trial, outcome)

@@ -9,7 +9,7 @@ from dataclasses import replace
 from rashomon.faults.targets import LEADER
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.guarantees import LOSSES
+from rashomon.harness.checkers.guarantees import LOSSES, MISSING_DELETE, MISSING_WRITE, guarantee_of
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.checkers.result import Finding
@@ -35,7 +35,7 @@ from rashomon.harness.history.operations import pair_events
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
-from rashomon.harness.run_result import RunResult
+from rashomon.harness.run_result import Damage, RunResult
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -48,6 +48,7 @@ _MAY_BE_LATE = "The run was interrupted before the replicas had time to recover,
 def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence[FindingKey]) -> RunOutcome:
     """Return the outcome of a run. `printed` are the findings of flows that were shown while it lasted."""
     damage = result.guarantees.damage if result.guarantees else []
+    proved = _proved_damage(result)
     ineffective_kinds = _ineffective_kinds(case, result)
     outcome = RunOutcome(
         result.verdict,
@@ -62,7 +63,11 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         missed_chance=describe_missed_chance(case) if result.missed_stale_reads and result.verdict == "valid" else "",
         order_anomalies=_order_anomalies(result),
         guarantees=result.guarantees,
-        sentences={item.finding: _with_remarks(result.findings[item.finding].sentence, result) for item in damage},
+        proved=proved,
+        sentences={
+            item.finding: _with_remarks(result.findings[item.finding].sentence, result)
+            for item in filter(None, [*damage, proved])
+        },
         faults_took_effect=not ineffective_kinds,
         ineffective_kinds=ineffective_kinds,
         allowances=needed_allowances(case, result),
@@ -96,6 +101,19 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     return replace(outcome, reason=reason, exchanges=exchanges, step_findings=found)
 
 
+def _proved_damage(result: RunResult) -> Damage | None:
+    for number, finding in enumerate(result.findings):
+        if (known := finding.diagnosis) and known.anomaly in {*result.anomalies} - {MISSING_WRITE, MISSING_DELETE}:
+            return Damage(
+                guarantee=guarantee_of(known.anomaly),
+                anomaly=known.anomaly,
+                faults=known.faults,
+                finding=number,
+                behaviors=known.behaviors,
+            )
+    return None
+
+
 def measure_coverage(injections: Sequence[RecordedInjection]) -> RunCoverage:
     return RunCoverage(faults=sorted({injection.fault for injection in injections if injection.proof == "verified"}))
 
@@ -108,7 +126,7 @@ def _with_measurements(
     operations = paired.with_failed()
     if trial.purpose == "values":
         has_failed = not {CRASHED, NO_PROGRESS}.isdisjoint(result.anomalies)
-        return replace(outcome, acceptance=learn_acceptance(operations, has_failed))
+        return replace(outcome, acceptance=learn_acceptance(operations, has_failed, result.verdict == "violation"))
     if trial.choice.is_value_test:  # nothing has checked its values
         return replace(outcome, coverage=outcome.coverage and RunCoverage())
     is_read = WORKLOADS[case.workload.name].is_read

@@ -6,6 +6,7 @@ that `loaded_files.py` watches. The last two come last, because they have faults
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -15,6 +16,7 @@ from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.tracing.used_files import FileUseTracer, UsedFiles, why_no_tracing
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.client_check import CheckViolation
 from rashomon.harness.runs.kept_data import keeps_data
 from rashomon.harness.runs.real import CreateCluster, create_cluster
 from rashomon.harness.spec.run import RunSpec
@@ -33,6 +35,8 @@ class PreliminaryCluster:
         self._tracer: FileUseTracer | None = None
         self._traces = ExitStack()
         self._key_prefixes: set[str] = set()
+        self.violations: Sequence[CheckViolation] = ()
+        """What the check of the clients has found, which the search has to report."""
         self.start_seconds = 0.0
 
     @property

@@ -26,9 +26,10 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import Caller, RemoteCallFailed, RemoteExecutor, WorkersLost, as_rashomon_error
+from rashomon.harness.explore.real.choice import Load
 from rashomon.harness.explore.real.display import SearchDisplay
 from rashomon.harness.explore.real.execution import RunRequest, execute
-from rashomon.harness.explore.real.findings import known_damage
+from rashomon.harness.explore.real.findings import damage_of, known_damage, new_damage
 from rashomon.harness.explore.real.first_measurement import can_be_measured, measure
 from rashomon.harness.explore.real.loaded_files import (
     OBSERVED_SECONDS,
@@ -37,7 +38,12 @@ from rashomon.harness.explore.real.loaded_files import (
     select_loaded_files,
 )
 from rashomon.harness.explore.real.machines import ClusterMachines, LocalMachine, RemoteMachines
-from rashomon.harness.explore.real.outcomes import after_announcement, crash_in_value_test, discount_own_clients
+from rashomon.harness.explore.real.outcomes import (
+    after_announcement,
+    crash_in_value_test,
+    discount_own_clients,
+    outcome_of,
+)
 from rashomon.harness.explore.real.pattern_search import with_verdict
 from rashomon.harness.explore.real.preliminary import SLOW_START_SECONDS, PreliminaryCluster
 from rashomon.harness.explore.real.resume import save_state
@@ -52,6 +58,7 @@ from rashomon.harness.extensions import FLOWS_EXTENSION, load_part
 from rashomon.harness.history.response_forms import as_flow_yaml
 from rashomon.harness.runs.directories import make_results_directory, make_run_directory
 from rashomon.harness.systems.measured import FAILOVER_LIMIT_SECONDS
+from rashomon.harness.workloads import stated_options
 
 _MAX_CONSECUTIVE_FAILURES = 3
 _MAX_CLUSTERS_PER_CORE = 4
@@ -141,6 +148,7 @@ class SearchRunner:
                     self._run_alone(trial)
         if self._is_time_up:
             self.interrupt.clear()
+        self._record_check_violations()
         self.search.patterns.give_back([*self._interrupted, *self.search.confirmations.pending])
         self.search.confirmations.postpone()
         save_state(self.directory, state, self.search.subjects)
@@ -148,6 +156,20 @@ class SearchRunner:
             raise self._worker_error
         have_all_failed = self._failures == self._new_runs < len(state.runs)
         return self._failures if have_all_failed or self._failures >= _MAX_CONSECUTIVE_FAILURES else 0
+
+    def _record_check_violations(self) -> None:
+        """Count the check of a client as a run unless the search has found the same without faults. Repeats keep its load."""
+        search = self.search
+        for case, result in self.preliminary.violations:
+            number = [subject.cases[0].system.name for subject in search.subjects].index(case.system.name)
+            choice = search.subjects[number].new_choice(case.workload.name, stated_options(case.workload), case.seed)
+            load = Load(case.clients.concurrency, case.clients.rate_per_second)
+            trial = Trial("client check", number, replace(choice, load=load, seconds=case.duration_seconds))
+            outcome = outcome_of(trial, case, result, ())
+            known = (damage for finding in search.state.findings_of(number) for damage in finding.sightings)
+            if all(damage.faults for damage in known) or new_damage(search.state, trial, damage_of(trial, outcome)):
+                self.display.title(trial)
+                self._record(trial, outcome)
 
     def _run_preliminary_tests(self) -> None:
         """Try the further workloads and the values on the cluster of the client's check, if that saves a slow start."""
@@ -348,13 +370,14 @@ class SearchRunner:
             outcome = discount_own_clients(outcome)
         if trial.purpose != "values":
             self._record(trial, outcome)
-        elif not self.interrupt.is_set():
+            return
+        if not self.interrupt.is_set():
             self.search.record(trial, outcome)
             save_state(self.directory, self.search.state, self.search.subjects)
             self.display.acceptance(outcome)
-            if crash := crash_in_value_test(outcome):
-                self.display.title(with_verdict(trial))
-                self._record(with_verdict(trial), crash)
+        if crash := crash_in_value_test(outcome):
+            self.display.title(with_verdict(trial))
+            self._record(with_verdict(trial), crash)
 
     def _execute(self, trial: Trial, is_alone: bool) -> RunOutcome:
         began = self._time.used_seconds

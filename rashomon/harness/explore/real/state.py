@@ -64,6 +64,7 @@ Purpose = Literal[
     "confirmation",
     "values",
     "scenes",
+    "client check",
 ]
 
 

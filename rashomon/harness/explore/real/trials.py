@@ -153,6 +153,8 @@ class RunOutcome:
     order_anomalies: Sequence[str] = ()
     """The anomalies that depend only on the order of operations, and therefore not on the speed of the machine."""
     guarantees: RunGuarantees | None = None
+    proved: Damage | None = None
+    """The first violation that does not depend on the wait for missing data, even if it is only the effect of a loss."""
     sentences: Mapping[int, str] = field(default_factory=dict)
     """The text of the findings that the damage in `guarantees` refers to."""
     faults_took_effect: bool = False

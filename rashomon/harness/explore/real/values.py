@@ -1,7 +1,8 @@
 """Learns which kinds of value a healthy cluster accepts, so that a search writes only those.
 
 A kind is accepted if any replica returns one of its values unchanged. If another replica changes it, or if a restart does,
-the ordinary checkers then find a violation. A crash is a finding. After a stall, the test is repeated as an ordinary run.
+the ordinary checkers then find a violation. A crash is a finding. After a stall or missing data, which its short wait
+for the recovery can cause, the test is repeated as an ordinary run.
 """
 
 from __future__ import annotations
@@ -48,8 +49,13 @@ def shares_of(kinds: Collection[ValueKind], is_heavy: bool) -> dict[ValueKind, f
     }
 
 
-def learn_acceptance(operations: Sequence[HistoryOperation], has_failed: bool = False) -> dict[ValueKind, Acceptance]:
-    """Return how the system has treated each kind of value in a run without faults. `has_failed` means a crash or a stall."""
+def learn_acceptance(
+    operations: Sequence[HistoryOperation], has_failed: bool = False, has_violation: bool = False
+) -> dict[ValueKind, Acceptance]:
+    """Return how the system has treated each kind of value in a run without faults.
+
+    `has_failed` means a crash or a stall. Any other violation counts only if no changed value can have caused it.
+    """
     returned = {value for operation in operations if operation.type == "ok" for value in _scalars(operation.result)}
     acceptance: dict[ValueKind, Acceptance] = {}
     for kind in _SHARE_BY_KIND:
@@ -63,7 +69,8 @@ def learn_acceptance(operations: Sequence[HistoryOperation], has_failed: bool = 
         else:
             error = _usual_error(writes)
             acceptance[kind] = _blame_client(error) if error and error.may_be_client_bug else "refused"
-    return dict.fromkeys(acceptance, "harmful") if has_failed else acceptance
+    is_harmful = has_failed or (has_violation and {*acceptance.values()} <= {"accepted", "refused"})
+    return dict.fromkeys(acceptance, "harmful") if is_harmful else acceptance
 
 
 def _reads_of(kind: ValueKind, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
