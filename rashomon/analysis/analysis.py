@@ -14,7 +14,6 @@ import yaml
 from rashomon.analysis.availability import ServiceTimes, measure_availability
 from rashomon.analysis.findings import AnalyzedFinding, analyze_findings
 from rashomon.analysis.isolation import LevelRow, table_of_levels
-from rashomon.analysis.matrix import Matrix
 from rashomon.analysis.saved_runs import find_run
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.stored_setup import read_setup
@@ -22,7 +21,7 @@ from rashomon.analysis.tested_system import TestedSystem, campaign_text, describ
 from rashomon.harness.campaign.case_names import split_case
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.consistency import ConsistencyTable
-from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS
+from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS, in_order
 from rashomon.harness.explore.real.accepted import accepted_damage
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.resume import campaign_path
@@ -65,7 +64,7 @@ class SystemAnalysis:
     def limits(self) -> Iterator[str]:
         """The sentences about the limits of the method that apply to this system."""
         yield from self.setup.limits
-        cells = [cell for row in self.table.rows for cell in row.cells] if self.table else []
+        cells = self.table.cells if self.table else []
         if any(cell.faults == POWER_LOSS and cell.state != "not tested" for cell in cells):
             yield (
                 "A power loss was simulated by discarding what the replica had written and not synced. Creating, renaming "
@@ -96,8 +95,8 @@ class Analysis:
     """Sentences about what was not tried, apart from fault patterns."""
 
     @property
-    def matrix(self) -> Matrix:
-        return Matrix([system.table for system in self.systems if system.table])
+    def tables(self) -> list[ConsistencyTable]:
+        return [system.table for system in self.systems if system.table]
 
     @property
     def limits(self) -> list[str]:
@@ -160,11 +159,8 @@ def _complete(
     finding: AnalyzedFinding, setup: TestedSystem, table: ConsistencyTable | None, directory: Path, secrets: Secrets
 ) -> None:
     """Add what the finding's system and the search's directory know about it."""
-    cells = [cell for row in table.rows for cell in row.cells] if table else []
-    own_cells = [cell for cell in cells if any(entry.text == finding.label for entry in cell.evidence)]
-    finding.kinds = [
-        kind for kind in (table.columns if table else ()) if any(cell.faults == kind for cell in own_cells)
-    ]
+    cells = table.cells if table else []
+    finding.kinds = in_order(cell.faults for cell in cells if finding.label in (entry.text for entry in cell.evidence))
     if finding.proof:
         finding.stored = read_setup(finding.proof.result, setup.file_name, secrets)
     if finding.index is None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from rashomon.analysis.analysis import Analysis
 from rashomon.analysis.findings import AnalyzedFinding
 from rashomon.analysis.sentences import opening_paragraphs
-from rashomon.harness.diagnosis.consistency import ConsistencyTable, GuaranteeRow
+from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.report.job_summary import JobSummary, SectionPart, SummaryRow, SummarySection
 from rashomon.harness.text import capitalize
 
@@ -49,13 +49,8 @@ def issue_text(analysis: Analysis, summary: JobSummary, commands: dict[int, str]
 
 def _hide_in_table(table: ConsistencyTable, analysis: Analysis) -> ConsistencyTable:
     hide = analysis.secrets.hide
-    rows = (
-        GuaranteeRow(
-            row.guarantee, tuple(replace(cell, reason=hide(cell.reason), thin=hide(cell.thin)) for cell in row.cells)
-        )
-        for row in table.rows
-    )
-    return replace(table, system=hide(table.system), rows=tuple(rows), never_met=tuple(map(hide, table.never_met)))
+    advice, notes = (tuple(map(hide, sentences)) for sentences in (table.advice, table.notes))
+    return replace(table, system=hide(table.system), answer=hide(table.answer), advice=advice, notes=notes)
 
 
 def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterator[SectionPart]:

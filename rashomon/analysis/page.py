@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import re
 import statistics
 from collections.abc import Sequence
 from contextvars import ContextVar
 from functools import cache
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from jinja2 import ChoiceLoader, Environment, FileSystemLoader
-from markupsafe import Markup, escape
+from markupsafe import Markup
 
 from rashomon.analysis.analysis import Analysis, finding_labels
 from rashomon.analysis.availability import READS, WRITES, ServiceGap, position_of
@@ -21,14 +21,13 @@ from rashomon.analysis.sentences import circumstances, opening_paragraphs, title
 from rashomon.harness.campaign.case_names import split_case
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.history.values import visible
-from rashomon.harness.report.render import environment, policy, style
+from rashomon.harness.report.render import environment, policy, sentence, style
 from rashomon.harness.text import capitalize, counted
 
 ANALYSIS_FILE = "report.html"
 MAX_BYTES = 5_000_000
 _MAX_LISTED_RUNS = 500
 _HERE = Path(__file__).parent
-_CODE_SPAN = re.compile(r"`([^`]+)`")
 _secrets: ContextVar[Secrets] = ContextVar("secrets")
 """The secrets of the page that is being rendered. Imported macros cannot see the values of a template."""
 
@@ -46,6 +45,15 @@ def analysis_page(analysis: Analysis) -> str:
     """Return the HTML. If it would be too large, the proofs of the milder findings are left out."""
     _secrets.set(analysis.secrets)
     template = _environment().get_template("analysis.html")
+    anchors = {finding.label: finding.anchor for finding in analysis.findings}
+
+    def link_of(name: str) -> str | None:
+        """Return the URL of a finding or of a run directory."""
+        if name in anchors:
+            return f"#{anchors[name]}"
+        run = find_run(analysis.directory, name)
+        return run and f"../{quote(run.name)}/report.html"
+
     values = {
         "policy": Markup(policy(analysis_script())),
         "script": analysis_script(),
@@ -54,7 +62,8 @@ def analysis_page(analysis: Analysis) -> str:
         "analysis": analysis,
         "title": title_of(analysis),
         "paragraphs": opening_paragraphs(analysis),
-        "anchors": {finding.label: finding.anchor for finding in analysis.findings},
+        "anchors": anchors,
+        "link_of": link_of,
         "listed_runs": list(enumerate(analysis.state.runs, 1))[:_MAX_LISTED_RUNS],
         "operations": (WRITES, READS),
         "run_exists": lambda folder: find_run(analysis.directory, folder),
@@ -73,8 +82,7 @@ def _hide(value: Any) -> Any:
 
 
 def _sentence(text: str) -> Markup:
-    """Return the HTML of a sentence, whose backticks enclose code."""
-    return Markup(_CODE_SPAN.sub(r"<code>\1</code>", str(escape(_hide(text)))))
+    return sentence(_hide(text))
 
 
 @cache

@@ -15,15 +15,6 @@ from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, in_order
 from rashomon.harness.text import capitalize, counted, join_names
 
 _MAX_FINDINGS = 8
-_TEXT_BY_STATE = {
-    "held": "showed no violation",
-    "thin": "showed no violation but had thin evidence",
-    "accepted": "showed only behavior that `accept` lists",
-    "missing": "ended with missing data",
-    "silent": "ended with a replica that did not serve",
-    "unknown": "remained unknown",
-    "not tested": "went untested",
-}
 
 
 class Paragraph(NamedTuple):
@@ -64,7 +55,7 @@ def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
         if system.levels:
             opening = f"The isolation levels of {name_of(system)}:" if name_of(system) else ""
             paragraphs += map(Paragraph, [opening, *level_sentences(system.levels)])
-    differences = [f"whether {name} {circumstances(kinds)}" for name, kinds in analysis.matrix.differences.items()]
+    differences = [f"whether {name} {circumstances(kinds)}" for name, kinds in _differences(analysis).items()]
     if differences:
         paragraphs.append(Paragraph(f"The results differ in {'; and in '.join(differences)}."))
     return [paragraph for paragraph in paragraphs if paragraph.text]
@@ -99,20 +90,26 @@ def _describe_search(analysis: Analysis) -> Iterator[str]:
 
 
 def _describe_rest(system: SystemAnalysis, name: str) -> Iterator[str]:
-    """Yield the verdict, and the number of cells in each state other than a finding."""
+    """Yield what the answer of a system's consistency report leaves out."""
     tally = system.tally
     within = f" in {name}" if name else ""
-    if not system.findings and tally.verdict == "valid":
-        yield f"No violation was found{within}{', apart from accepted behavior' if system.accepted else ''}."
-    elif not system.findings:
+    if not system.findings and tally.verdict != "valid":
         yield f"The verdict{within} is {tally.verdict}: {first_line(tally.reason).rstrip('.')}."
+    elif not (system.findings or system.table):
+        yield f"No violation was found{within}."
     yield from (f"{capitalize(sentence).rstrip('.')}." for sentence in system.accepted)
-    if system.table is None:
-        return
-    cells = [cell for row in system.table.rows for cell in row.cells]
-    count_by_state = Counter("thin" if cell.thin else cell.state for cell in cells)
-    amounts = [f"{count_by_state[state]} {text}" for state, text in _TEXT_BY_STATE.items() if count_by_state[state]]
-    if amounts:
-        yield f"Of the {len(cells)} combinations of a guarantee and a kind of fault{within}, {join_names(amounts)}."
     if untried := len(system.setup.untried_patterns):
-        yield f"The search has not tried {counted(untried, 'further fault pattern')} yet."
+        yield f"The search has not tried {counted(untried, 'further fault pattern')}{within} yet."
+
+
+def _differences(analysis: Analysis) -> dict[str, list[str]]:
+    """Return for each guarantee the kinds of fault under which the systems have different results."""
+    states_by_cell: dict[tuple[str, str], set[str]] = {}
+    for row in (row for table in analysis.tables for row in table.rows):
+        for cell in (cell for cell in row.cells if not cell.is_empty):
+            states_by_cell.setdefault((row.guarantee, cell.faults), set()).add(cell.state)
+    kinds_by_guarantee: dict[str, list[str]] = {}
+    for (guarantee, kind), states in states_by_cell.items():
+        if len(states) > 1:
+            kinds_by_guarantee.setdefault(guarantee, []).append(kind)
+    return kinds_by_guarantee

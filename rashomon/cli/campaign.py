@@ -22,6 +22,7 @@ from rashomon.cli.output.ci import (
     run_fields,
     summarize_runs,
 )
+from rashomon.cli.output.consistency import print_consistency
 from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.story import has_few_scenarios
 from rashomon.cli.output.terminal import abbreviate_case, console, plain_table, print_plain
@@ -29,11 +30,13 @@ from rashomon.harness.campaign.case_names import without_shared_parts
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.diagnosis.acceptance.entries import describe_unmatched, narrowest_entries, summarize_accepted
+from rashomon.harness.diagnosis.consistency import consistency_as_json
 from rashomon.harness.errors import (
     RashomonError,
 )
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.outcome import conclude_runs
+from rashomon.harness.report.index import consistency_of
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.summary import failover_time
 from rashomon.harness.run_result import FaultCounts, RunResult, describe_disqualification
@@ -93,7 +96,10 @@ def run_campaign(
         summary.notes.append(f"{len(runner.not_started)} of {len(cases)} cases were not started.")
     notes = [*runner.notes, *_consistency_advice(cases, runs)[:1], *_describe_acceptance(cases, runs)]
     summary.notes += notes
+    summary.consistency = consistency_of(runs)
+    fields["consistency"] = consistency_as_json(summary.consistency)
     _print_table(out, runs)
+    print_consistency(out, summary.consistency)
     print_plain(out, *notes)
     if stories is None and not whole_stories:
         out.print("To see every step of a scenario, select it with --only, or add --story.", style="dim")

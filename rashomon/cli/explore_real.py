@@ -153,14 +153,15 @@ def explore_real(
                 tables = _consistency_tables(search)
                 fields["consistency"] = consistency_as_json(tables)
     remarks = [*_describe_regressions(search, runs_before), *_describe_doubts(search)]
+    remarks += [sentence for plan in search.plans for sentence in describe_changed_values(plan)]
     suggestions = _suggest_promise(search)
-    untried_lines = list(_describe_untried(search))
+    untried_lines = fields["untried"] = list(_describe_untried(search))
     printer.print_remaining()
     if not interrupt.is_set():
         client_bugs |= _check_clients_after(out, search, results)
     _print_summary(out, search, outcome, [*remarks, *suggestions])
-    print_consistency(out, tables, names_systems=len(subjects) > 1)
-    _print_untried(out, search, directory, untried_lines)
+    print_consistency(out, tables, untried_lines)
+    _print_resumption(out, search, directory)
     printer.print_list()
     summary = _summarize(title, search, outcome.tallies, directory, campaign)
     summary.consistency = tables
@@ -381,7 +382,6 @@ def _describe_untried(search: Search) -> Iterator[str]:
         if steps := [trial.words for trial in pending if trial.purpose == "step"]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
         yield from filter(None, [describe_points(search.points, search.plans, number)])
-        yield from describe_changed_values(plan)
         yield from describe_ballast(plan, search.state, number)
         valid = [run for run in search.state.runs if run.subject == number and run.verdict == "valid"]
         measured = [run.coverage for run in valid if run.coverage]  # earlier versions measured nothing
@@ -406,11 +406,9 @@ def _print_summary(out: Console, search: Search, outcome: CommandOutcome, remark
             out.print(f"[yellow]The verdict for {escape(tally.name)} is unknown[/]: {escape(tally.reason)}")
 
 
-def _print_untried(out: Console, search: Search, directory: Path, untried_lines: Sequence[str]) -> None:
+def _print_resumption(out: Console, search: Search, directory: Path) -> None:
     state = search.state
     out.print()
-    for line in untried_lines:
-        out.print(line, markup=False)
     has_regressions = not all(finding.is_final for finding in state.findings)
     if has_regressions or not Search.is_finished(search.subjects, state):
         untried = len(search.patterns.untried_patterns())

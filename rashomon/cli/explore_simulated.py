@@ -345,7 +345,7 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     for line in (*lines, *filter(None, remarks)):
         out.print(line, markup=False, soft_wrap=not out.is_terminal)
     print_plain(out, f"Full statistics: {saved}")
-    print_consistency(out, exploration.consistency_tables(), names_systems=len(exploration.cases) > 1)
+    print_consistency(out, exploration.consistency_tables())
     print_plain(out, *describe_acceptance(exploration.cases))
 
 

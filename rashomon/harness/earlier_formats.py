@@ -98,9 +98,6 @@ _OTHER_KEY_SENTENCE = re.compile(
     r"A read returned a value that was written only to another key\.\n.*\n.* to (.*), not to "
 )
 
-HELD_WITHOUT_EVIDENCE = "recorded by version 0.4.0, whose rules were weaker"
-"""Stands for the evidence of a `held` that was stored without any."""
-
 
 def translate_spec(data: dict[str, Any], format: int) -> dict[str, Any]:
     """Translate the parsed content of a `run.yaml` from an earlier format to the current format."""
@@ -166,13 +163,6 @@ def _with_facts(finding: dict[str, Any]) -> dict[str, Any]:
     if other_key := _OTHER_KEY_SENTENCE.match(sentence):
         return {"other_key": other_key[1], **finding}
     return finding
-
-
-def explain_former_rule(zero: str | None) -> str:
-    """Explain a cell whose stored reason is no rule. `zero` is the phrase of the count that has replaced the rule."""
-    if zero:
-        return f"An earlier version did not count such runs ({zero}). Let a search run longer."
-    return "Version 0.4.0 recorded no reason. Run again."
 
 
 def translate_counts(data: Any) -> Any:

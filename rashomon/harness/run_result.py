@@ -124,6 +124,8 @@ class Damage:
     """What the faults behind the first finding have met. None without such faults, and in earlier versions."""
     behaviors: list[Behavior] = field(default_factory=list, compare=False)
     """What `accept` would have to cover for all these findings. Empty if no entry can accept one of them."""
+    model: str = field(default="", compare=False)
+    """The consistency model that the first finding contradicts, such as `linearizable`. Empty if it concerns none."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -145,7 +147,7 @@ class GuaranteeTest:
     reason: str = ""
     """With `unknown`, the name of the first rule for `held` that the run does not meet, such as `no later restart`."""
     detail: str = ""
-    """With `held`, what the result rests on. Otherwise, the facts behind `reason`, if any. Version 0.4.0 stored none."""
+    """With `held`, the count of what has passed. Otherwise, the facts behind `reason`, if any. Version 0.4.0 stored none."""
     met: Counts | None = None
     """With `held`, what the faults that meet all rules have met. Earlier versions did not store it."""
 
@@ -187,6 +189,12 @@ class RunGuarantees:
     """For each kind of fault, what those with a measured effect have met. Earlier versions did not store it."""
     accepted: list[AcceptedDamage] = field(default_factory=list)
     """See `RunResult.accepted`."""
+    model: str = ""
+    """The consistency model that the history satisfies apart from accepted findings, such as `linearizable`. May be empty."""
+    operations: int = 0
+    """The number of successful operations. Earlier versions did not store it."""
+    operations_during_faults: int = 0
+    """Those of them that completed while a verified fault was in effect."""
 
     def passed_kinds(self, guarantee: str) -> set[str]:
         """Return the kinds of fault under which the run is a conclusive repeat of a finding that it did not show."""

@@ -37,7 +37,8 @@ class CampaignState:
     @property
     def consistency(self) -> list[ConsistencyTable]:
         """The consistency report of the latest runs, followed by those of the latest explorations."""
-        tables = tables_of_runs((entry.system, entry.guarantees, entry.name) for entry in self.latest)
+        runs = (entry for entry in self.latest if entry.kind == "run")
+        tables = tables_of_runs((run.system, run.status, run.guarantees, run.name) for run in runs)
         return [*tables, *(table for entry in self.latest for table in entry.consistency)]
 
     @property

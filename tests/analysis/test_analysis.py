@@ -235,12 +235,11 @@ def test_the_output_after_an_error_is_shown_with_it(following):
     assert stack_trace(log, "ImportError: no metrics") == log
 
 
-def test_the_opening_counts_the_cells_without_a_finding(staged):
+def test_the_page_opens_with_the_answer(staged):
     staged.add_valid_run()
-    sentence = (
-        r"Of the \d+ combinations of a guarantee and a kind of fault, 1 showed no violation and \d+ went untested"
+    assert re.search(
+        r'id="summary"[^>]*>\s*<p class="answer valid">No violation in 1 run', analysis_page(staged.analyze())
     )
-    assert re.search(sentence, text_of(analysis_page(staged.analyze())))
 
 
 def test_a_fault_is_in_doubt_until_a_run_without_it_has_lacked_the_finding(staged):

@@ -100,6 +100,21 @@ mine 1/1  raft, register, all, seed 1  (3 replicas, simulated, 10 s, expect vali
 case                         verdict  ops ok  faults verified
 raft, register, all, seed 1  valid    240     4 of 4
 
+raft: Linearizable in 1 run: 240 operations, 79 of them during 4 faults.
+                   no fault  network   pause     crash
+writes are kept              1 write
+replicas recover             1 fault   1 fault   1 fault
+reads are current  21 reads  68 reads  47 reads  47 reads
+No results for "deletes are kept".
+
+"replicas recover" under no fault: A later restart may have caused the recovery. Let a search run
+  longer, or add a run without that restart.
+"writes are kept" under no fault, pause and crash: The final reads could not have shown the loss of
+  an earlier write. Let the faults begin later. If the workload overwrites its keys, set its option
+  `single_write`.
+"deletes are kept": No key was deleted early enough. The client needs a `delete`, and a campaign
+  needs the option `delete` of `register`.
+
 All runs of this campaign: results/mine/index.html
 In a browser: rashomon serve results
 """)
@@ -127,6 +142,12 @@ mine 1/1  primary-backup(replication=async, …), register, kill(target=primary)
 
 case                                          verdict                      ops ok  faults verified
 primary-backup(…), register, kill(…), seed 1  violation (expected: valid)  178     1 of 1
+
+primary-backup(replication=async, replication_interval_seconds=10): Not linearizable: a write was
+  lost after a crash.
+                 crash
+writes are kept  lost write
+No results for "deletes are kept", "replicas recover", "reads are current" and "no fault".
 To see more findings, errors, and the commands that replay and shrink a run, add -v.
 
 All runs of this campaign: results/mine/index.html
@@ -323,5 +344,10 @@ def test_doubts_about_a_client_that_passed_its_check_need_verbose(capsys: pytest
 
 
 @pytest.mark.long
-def test_the_demo_ends_with_its_lesson() -> None:
-    assert rashomon("demo").split("\n\n")[-1].startswith("The lesson: ")
+def test_the_demo_has_a_short_report_and_ends_with_its_lesson() -> None:
+    output = rashomon("demo")
+    report = output.partition("faults verified")[2].partition("\n\n")[2].partition("All runs of this campaign")[0]
+    assert report.count(": Not linearizable: a write was lost ") == 2
+    assert "multi-paxos: Linearizable in 1 run: " in report
+    assert len(report.split()) <= 250
+    assert output.split("\n\n")[-1].startswith("The lesson: ")

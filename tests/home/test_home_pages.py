@@ -164,8 +164,8 @@ def test_the_cells_of_a_campaigns_consistency_report_link_to_the_latest_runs(sto
     for directory in (held, lost):
         (directory / "report.html").touch()
     for page in (get(stored.root, "/nightly/").text, write_index(held.parent).read_text("utf-8")):
-        cells = re.findall(r'<td data-state="(\w+)"><a href="[^"]*?([^/"]+)/[^/"]*">([^<]*)</a>', page)
+        cells = re.findall(r'data-state="(\w+)"><span><a href="[^"]*?([^/"]+)/[^/"]*">([^<]*)</a>', page)
         assert [(state, run, html.unescape(text)) for state, run, text in cells] == [
-            ("held", held.name, "held"),
+            ("held", held.name, "passed"),
             ("violated", lost.name, MARKUP),
         ]

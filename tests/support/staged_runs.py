@@ -5,11 +5,11 @@ from __future__ import annotations
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
 from rashomon.harness.checkers.run.liveness import observation
-from rashomon.harness.diagnosis.cell_evidence import PHRASE_BY_ZERO
-from rashomon.harness.diagnosis.consistency import tables_of_runs
+from rashomon.harness.diagnosis.cell_evidence import ZEROS
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence
 from rashomon.harness.history.events import FINAL_READS
 from rashomon.harness.history.faults import find_injections
+from tests.support.consistency_tables import table_of
 from tests.support.specs import spec_of
 
 STEP_NS = 1_500_000_000
@@ -96,12 +96,14 @@ class Run:
         return self.evidence(missed_stale_reads).summarize(self.checks, is_sound)
 
     def cells(self, guarantee, **circumstances):
-        (table,) = tables_of_runs([("store", self.guarantees(**circumstances), "run")])
+        table = table_of(self.guarantees(**circumstances))
         (row,) = [row for row in table.rows if row.guarantee == guarantee]
         return {cell.faults: cell for cell in row.cells}
 
     def row(self, guarantee, **circumstances):
-        return {kind: cell.text for kind, cell in self.cells(guarantee, **circumstances).items()}
+        """Return the text of each cell. For a count or an empty cell, return its state."""
+        cells = self.cells(guarantee, **circumstances).items()
+        return {kind: cell.state if cell.is_empty or cell.state == "held" else cell.text for kind, cell in cells}
 
     def unmet(self, guarantee, kind, **circumstances):
         """Return the name of the first rule that the run does not meet for a cell, or "" if it meets all."""
@@ -111,10 +113,11 @@ class Run:
         return reason
 
     def lacks(self, guarantee, kind, count):
-        """Return the first unmet rule of a cell, or else `count` if the cell is thin because that is zero, or else ""."""
-        return self.unmet(guarantee, kind) or (
-            count if PHRASE_BY_ZERO[count] in self.cells(guarantee)[kind].thin else ""
-        )
+        """Return the first unmet rule of a cell, or else `count` if its zero weakens the cell's evidence, or else ""."""
+        if unmet := self.unmet(guarantee, kind):
+            return unmet
+        met = self.cells(guarantee)[kind].met
+        return count if met and any(zero.name == count and zero.limits(guarantee, kind, met) for zero in ZEROS) else ""
 
 
 def with_data(*checkers, **spec):

@@ -7,6 +7,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.run.client_observations import possible_leaders
+from rashomon.harness.checkers.run.downtime import merge
 from rashomon.harness.diagnosis.activity import Activity
 from rashomon.harness.diagnosis.fault_kinds import kind_of_injection, stops_all
 from rashomon.harness.diagnosis.fault_timeline import RoleInterval
@@ -58,6 +59,13 @@ def count_run(
         final=between(activity.final_reads_at, math.inf),
         total=dict(sorted((unused | between(0, math.inf)).items())),
     )
+
+
+def count_during_faults(times: Sequence[int], faults: Sequence[RecordedInjection]) -> int:
+    """Count the sorted times at which at least one verified fault was in effect."""
+    effects = [(fault.applied_at, fault.healing_at) for fault in faults if fault.proof == "verified"]
+    windows = merge((begin, end) for begin, end in effects if begin is not None and end is not None)
+    return sum(count_between(times, begin, end + 1) for begin, end in windows)
 
 
 def count_between(times: Sequence[int], first: float, end: float) -> int:

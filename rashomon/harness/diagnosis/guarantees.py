@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
+from itertools import chain
 from typing import Literal, NamedTuple
 
 from rashomon.harness.campaign.checks import check_options, checker_names
@@ -58,8 +59,9 @@ from rashomon.harness.checkers.staleness import Staleness
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis import held_rules as rules
 from rashomon.harness.diagnosis.activity import ActivityReader
-from rashomon.harness.diagnosis.cell_evidence import describe_evidence
-from rashomon.harness.diagnosis.count_table import count_run
+from rashomon.harness.diagnosis.cell_evidence import count_passed
+from rashomon.harness.diagnosis.checked_models import EVENTUALLY_CONSISTENT, satisfied_model
+from rashomon.harness.diagnosis.count_table import count_during_faults, count_run
 from rashomon.harness.diagnosis.damage import find_damage, violated_guarantees
 from rashomon.harness.diagnosis.exposure import Exposure
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, faults_behind, kind_of_injection, kinds_of_injections
@@ -146,6 +148,7 @@ class GuaranteeEvidence:
     def summarize(self, checks: Sequence[CheckResult], is_sound: bool) -> RunGuarantees:
         """Return what the run has shown. `is_sound` is false if it was interrupted, or its client failed its check."""
         doubts = self._doubts_about_client(checks)
+        successes = sorted(chain.from_iterable(self._activity.times_by_source.values()))
         summary = RunGuarantees(
             names=list(self._names()),
             damage=find_damage(
@@ -153,6 +156,9 @@ class GuaranteeEvidence:
             ),
             doubts=[rule.name for rule in doubts],
             leaders=self._exposure.leaders,
+            model=satisfied_model(checks) or (EVENTUALLY_CONSISTENT if self._has_converged(checks) else ""),
+            operations=len(successes),
+            operations_during_faults=count_during_faults(successes, self._injections),
         )
         for kind, attempts in self._faults_by_kind.items():
             if effective := [fault for fault, _ in attempts if fault and fault.had_effect]:
@@ -201,7 +207,7 @@ class GuaranteeEvidence:
             summary.tests.append(observed)
         elif not unmet:
             met = self._exposure.circumstances(attempt.fault for attempt in attempts if not attempt.unmet)
-            detail = describe_evidence(guarantee, kind, met)
+            detail = count_passed(guarantee, kind, met)
             summary.tests.append(
                 GuaranteeTest(guarantee=guarantee, faults=kind, outcome=success, detail=detail, met=met)
             )
@@ -289,6 +295,12 @@ class GuaranteeEvidence:
         if guarantee == DELETES_KEPT:  # a store that has lost the write too looks as if it had kept the delete
             return WRITES_KEPT not in violated and self._has_no_gap(lambda gap: gap.write.f == DELETE)
         return self._has_no_gap(self._is_lost_write)
+
+    def _has_converged(self, checks: Sequence[CheckResult]) -> bool:
+        """Return whether the reads returned only written values, and the final reads found that the replicas had caught up."""
+        must_converge = self._system.stale_seconds(self._spec.system.options) < math.inf
+        has_checked_reads = any(check.checker == Staleness.name and check.verdict == "valid" for check in checks)
+        return must_converge and has_checked_reads and self._is_met(CAUGHT_UP)
 
     def _may_be_lag(self, gap: ReplicaGap) -> bool:
         # n1: write 1   n3: final read -> null       n1 rejects all reads, so it may have the write that n3 never got

@@ -1,7 +1,7 @@
-"""The rules that a run must meet before a cell of the consistency report is `held`.
+"""The rules that a run must meet before it adds to the count in a cell of the consistency report.
 
 `guarantees.py` decides which rules a run meets, and stores the name of the first unmet rule for each cell.
-A rule withholds a cell. A count whose zero only limits the meaning of `held` belongs in `cell_evidence.ZEROS` instead.
+A rule keeps a cell empty. A count whose zero only weakens the evidence belongs in `cell_evidence.ZEROS` instead.
 """
 
 from __future__ import annotations

@@ -12,12 +12,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
+from rashomon.harness.checkers.guarantees import LOSSES
 from rashomon.harness.checkers.run.conditions import Conditions
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
-from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED
 from rashomon.harness.checkers.text.finding_lines import is_invariant
 from rashomon.harness.checkers.text.other_keys import OTHER_KEY
+from rashomon.harness.diagnosis.answer import describe_symptom
 from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.history.events import last_time
@@ -34,12 +34,6 @@ from rashomon.harness.text import capitalize
 
 _MAX_FINDINGS = 50
 """The maximum number of findings that a report shows. The report also states the total number."""
-_LOST = {
-    "lost write": "A write",
-    "lost element": "An element",
-    "lost entry": "An entry",
-    "lost mail": "A message",
-}
 
 
 @dataclass(frozen=True)
@@ -99,7 +93,7 @@ class ShownFindings:
         """
         followers = set()
         for finding in self.findings:
-            if finding.anomaly not in _LOST:
+            if finding.anomaly not in LOSSES:
                 continue
             if (lost := finding.missed_write) is None or lost.replica is None or lost.returned is None:
                 return []
@@ -162,9 +156,7 @@ def _describe_valid_run(result: RunResult, point: CheckedPoint | None) -> str:
 
 
 def _describe_symptom(finding: FindingView) -> str:
-    if finding.anomaly == RESURRECTED_KEY:
-        return DELETED_KEY_RETURNED.rstrip(".")
-    return f"{_LOST[finding.anomaly]} was lost" if finding.anomaly in _LOST else capitalize(finding.anomaly)
+    return capitalize(describe_symptom(finding.anomaly))
 
 
 def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
@@ -173,7 +165,7 @@ def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
     The result is empty unless the trace shows that only the acknowledging replica had the write on disk when it
     replied.
     """
-    lost = finding.missed_write if finding.anomaly in _LOST else None
+    lost = finding.missed_write if finding.anomaly in LOSSES else None
     if lost is None or lost.replica is None:
         return ""
     stored = stored_before_reply(steps, lost.f, lost.key, lost.value or "")

@@ -16,13 +16,14 @@ import msgspec
 from pydantic import Base64Bytes
 
 from rashomon.harness.campaign.case_names import SHRUNK, without_seed
-from rashomon.harness.diagnosis.consistency import tables_of_runs
+from rashomon.harness.diagnosis.consistency import ConsistencyTable, tables_of_runs
 from rashomon.harness.files import is_locked
 from rashomon.harness.report.directory_cache import CachedEntry, DirectoryCache, find_directories
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.run_directory import FILES_OF_A_RUN, is_run_directory
 from rashomon.harness.report.summary import (
     Status,
+    for_display,
     longest_outage,
     outcome_line,
     read_listed_run,
@@ -30,7 +31,7 @@ from rashomon.harness.report.summary import (
     system_name,
     verified_faults,
 )
-from rashomon.harness.run_result import RunGuarantees, describe_unexpected
+from rashomon.harness.run_result import RunGuarantees, RunResult, describe_unexpected
 
 COMPARISON = "compare.html"
 """The name of the page that `rashomon compare` writes into the directory of the campaign."""
@@ -122,6 +123,13 @@ def describe_campaign(cases: int, unexpected: int) -> str:
     return f"The latest run of each of the {cases} cases is as expected."
 
 
+def consistency_of(runs: Iterable[RunResult]) -> list[ConsistencyTable]:
+    """Return the consistency report of each system in these runs."""
+    return tables_of_runs(
+        (system_name(for_display(run)), run.verdict, run.guarantees, run.directory.name) for run in runs
+    )
+
+
 def index_page(campaign_directory: Path) -> str:
     """Return the HTML page that lists the runs of a campaign."""
     rows = [
@@ -141,7 +149,7 @@ def index_page(campaign_directory: Path) -> str:
         sentence=describe_campaign(len(latest), unexpected),
         statuses=Counter(row.status for row in latest),
         consistency=tables_of_runs(
-            (row.system, row.guarantees(campaign_directory), row.name) for row in reversed(latest)
+            (row.system, row.status, row.guarantees(campaign_directory), row.name) for row in reversed(latest)
         ),
         link_by_name={row.name: row.link for row in rows},
         current=[row for row in rows if row.name in current_names],

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from rashomon.harness.diagnosis.consistency import ConsistencyTable
+from rashomon.harness.diagnosis.consistency import ConsistencyTable, open_advice
 from rashomon.harness.report.markdown import literal, literal_block, markdown_table, prose
 
 SUMMARY_FILE = "summary.md"
@@ -60,7 +60,7 @@ class JobSummary:
     sections: list[SummarySection] = field(default_factory=list)
     consistency: Sequence[ConsistencyTable] = ()
     lead: Sequence[str] = ()
-    """The paragraphs below the heading."""
+    """The paragraphs below the consistency reports."""
 
     def as_markdown(self, outcome: str, max_bytes: int | None = None) -> str:
         """Render the summary, with `outcome` in its heading.
@@ -83,26 +83,42 @@ class JobSummary:
 
     def _render(self, outcome: str, limit: int) -> str:
         rows = self.rows if len(self.rows) <= limit else sorted(self.rows, key=lambda row: row.as_expected)[:limit]
-        blocks = [f"## {literal(self.title)}: {outcome}", *map(prose, self.lead[:limit])]
+        blocks = [f"## {literal(self.title)}: {outcome}"]
+        for table in self.consistency[:limit]:
+            blocks += _consistency_blocks(table, [text for own, text in open_advice(self.consistency) if own is table])
+        blocks += map(prose, self.lead[:limit])
         if rows:
             blocks.append(markdown_table(self.columns, ([*map(literal, row.cells)] for row in rows)))
-        for table in self.consistency[:limit]:
-            lines = ([row.guarantee, *(cell.marked_text for cell in row.cells)] for row in table.rows)
-            headings = [literal(table.system), *table.columns]
-            blocks.append(markdown_table(headings, ([*map(literal, line)] for line in lines)))
-            if table.remarks:
-                blocks.append("\n".join(f"- {prose(f'{label}: {text}')}" for label, text in table.remarks))
         if notes := self.notes[:limit]:
-            blocks.append("\n".join(f"- {prose(note)}" for note in notes))
+            blocks.append(_bullets(notes))
         for section in sorted(self.sections, key=lambda section: section.as_expected)[:limit]:
             code = [literal_block(section.lines)] if section.lines or not section.parts else []
             block = "\n\n".join([*(part.as_markdown() for part in section.parts), *code])
             if section.as_expected:
-                block = f"<details><summary>Details</summary>\n\n{block}\n\n</details>"
+                block = _fold("Details", block)
             blocks += [f"### {prose(section.title)}", block]
         if self._longest_list > limit:
             blocks.append(f"This summary was shortened to fit the page. `{SUMMARY_FILE}` in the results is complete.")
         return "\n\n".join(blocks) + "\n"
+
+
+def _consistency_blocks(table: ConsistencyTable, advice: Sequence[str]) -> list[str]:
+    blocks = [f"**{literal(table.system)}:** {prose(table.answer)}"]
+    if table.columns:
+        rows = ([row.guarantee, *(cell.text for cell in row.cells)] for row in table.shown_rows)
+        blocks.append(markdown_table(["Guarantee", *table.columns], ([*map(literal, row)] for row in rows)))
+    blocks += filter(None, [prose(table.omitted), _bullets(advice)])
+    if folded := [text for text in (*table.advice, *table.notes) if text not in advice]:
+        blocks.append(_fold("What was not tested", _bullets(folded)))
+    return blocks
+
+
+def _bullets(sentences: Sequence[str]) -> str:
+    return "\n".join(f"- {prose(sentence)}" for sentence in sentences)
+
+
+def _fold(title: str, block: str) -> str:
+    return f"<details><summary>{title}</summary>\n\n{block}\n\n</details>"
 
 
 def append_to_job_page(summary: JobSummary, outcome: str) -> None:

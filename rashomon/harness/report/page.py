@@ -27,6 +27,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.headline import ShownFindings, headline, read_shown_findings, why_lost
+from rashomon.harness.report.index import consistency_of
 from rashomon.harness.report.log_entries import Entry, merge_with_events
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
@@ -124,6 +125,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         status=status_of(result),
         unexpected=describe_unexpected(result),
         success_fraction=success_fraction(result),
+        consistency=consistency_of([run.results]) if run.results.guarantees and not run.checked else [],
         lead=lead_lines(result, findings, why),
         lost=capitalize(result.gone or ""),
         shrink=shrink_command(result) if run.is_run else "",

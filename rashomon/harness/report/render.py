@@ -14,16 +14,18 @@ from pathlib import Path
 from typing import Any
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
-from markupsafe import Markup
+from markupsafe import Markup, escape
 
 from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis.consistency import open_advice
 from rashomon.harness.history.values import visible
 from rashomon.harness.report import text
 from rashomon.harness.report.operations import OUTCOME_NAMES
 
 _HERE = Path(__file__).parent
 _SCRIPTS = ("view.js", "canvas.js", "model.js", "plots.js", "timeline.js", "page.js", "navigation.js")
+_CODE_SPAN = re.compile(r"`([^`]+)`")
 _START_OF_BODY = re.compile(r'<body>\n?(<nav id="way-back".*?</nav>\n?)?', re.DOTALL)
 
 
@@ -92,12 +94,21 @@ def environment() -> Environment:
         text.format_value,
         text.plain_text,
         first_line,
+        sentence,
     ]
     environment.filters.update({function.__name__: function for function in formats})
     environment.globals.update(
-        outcome_names=OUTCOME_NAMES, format_duration=text.format_duration, is_same_sentence=is_same_sentence
+        outcome_names=OUTCOME_NAMES,
+        format_duration=text.format_duration,
+        is_same_sentence=is_same_sentence,
+        open_advice=open_advice,
     )
     return environment
+
+
+def sentence(text: str) -> Markup:
+    """Return the HTML of a sentence, whose backticks enclose code."""
+    return Markup(_CODE_SPAN.sub(r"<code>\1</code>", str(escape(visible(text)))))
 
 
 def _finalize(value: Any) -> Any:

@@ -12,14 +12,13 @@ verdict:
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 
 from rashomon.faults.traits import NETWORK_CATEGORIES
 from rashomon.harness.checkers.run.availability import measure
-from rashomon.harness.checkers.run.downtime import merge
 from rashomon.harness.checkers.run.fault_evidence import describe_failed_healings
+from rashomon.harness.diagnosis.count_table import count_during_faults
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
@@ -52,7 +51,7 @@ def summarize_evidence(
     if not injections:
         return _with_untested(f"{total}; no fault was injected", unsent)
     verified = [injection for injection in injections if injection.proof == "verified"]
-    during = sum(bisect_right(successes, end) - bisect_left(successes, begin) for begin, end in _windows(verified))
+    during = count_during_faults(successes, injections)
     counts = Counter(injection.fault for injection in verified)
     kinds = ", ".join(f"{count} {fault}" for fault, count in counts.most_common())
     number = counted(len(verified), "fault")
@@ -94,12 +93,6 @@ def _describe_outages(history: Sequence[Event], injections: Sequence[RecordedInj
         return f"{opening} ({list_first(list(period_by_title), _MAX_LISTED)}), and once {longest}"
     outages = [f"{title} ({period})" for title, period in period_by_title.items()]
     return f"{opening}, until healing began: {list_first(outages, _MAX_LISTED)}"
-
-
-def _windows(injections: Sequence[RecordedInjection]) -> list[tuple[int, int]]:
-    """Return the time intervals during which at least one of the faults was in effect."""
-    effects = [(injection.applied_at, injection.healing_at) for injection in injections]
-    return merge((begin, end) for begin, end in effects if begin is not None and end is not None)
 
 
 def _untested_categories(injections: Sequence[RecordedInjection], leader_role: str | None) -> Iterator[str]:

@@ -132,7 +132,7 @@ class CaseResult:
             for kind, finding in self.findings.items()
             if finding.directory
         }
-        return self._table.build(run_by_anomaly)
+        return self._table.build(self.tally, run_by_anomaly)
 
     @property
     def runs(self) -> int:
@@ -183,8 +183,7 @@ class CaseResult:
             listed.append((seed, run.reason))
         if isinstance(result, BaseException):
             return []
-        if result.guarantees is not None and not self.client_bug:
-            self._table.add_run(result.guarantees, "")
+        self._table.add_run(run.verdict, result.guarantees, "")
         self.coverage.add(result.coverage)
         self.virtual_seconds += result.virtual_seconds
         self.seconds += result.seconds

@@ -91,8 +91,8 @@ def test_the_finding_shows_both_reads_of_the_replica():
     assert finding.sentence == snapshot("""\
 An acknowledged write was lost.
 p4's write of 2 (n2) on a was acknowledged at 7.500 s.
-n3 returned 2 at 9.000 s.
-n3 returned 1 at 21.000 s.
+n3 returned 2 at 10.500 s.
+n3 returned 1 at 22.500 s.
 No conflict explains that, because n2 had seen an earlier value before the write.
 After 5 s without faults, n3 still lacked writes to key a.\
 """)

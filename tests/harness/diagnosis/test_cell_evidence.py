@@ -8,24 +8,17 @@ import pytest
 
 from rashomon.harness.checkers.run.client_observations import POSSIBLE_LEADERS
 from rashomon.harness.checkers.run.liveness import observation
-from rashomon.harness.diagnosis.cell_evidence import why_thin
-from rashomon.harness.diagnosis.consistency import tables_of_runs
-from rashomon.harness.diagnosis.held_rules import ALL_DELIVERED
+from rashomon.harness.diagnosis.cell_evidence import gaps_of
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import Counts
-from rashomon.harness.report.job_summary import JobSummary
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from tests.harness.diagnosis.test_held_rules import FOLLOWER, LEADER, finished, outage
+from tests.support.consistency_tables import cell_of, table_of
 from tests.support.staged_runs import ALL, DELETES, READS, RECOVERY, STEP_NS, WRITES, Run, with_data
 
 
-def table_of(*runs):
-    (table,) = tables_of_runs(("store", run, "run") for run in runs)
-    return table
-
-
-def cell_of(table, kind, guarantee=WRITES):
-    return next(cell for row in table.rows for cell in row.cells if (row.guarantee, cell.faults) == (guarantee, kind))
+def gaps(cell, guarantee=WRITES):
+    return gaps_of(guarantee, cell.faults, cell.met, has_leader=True)
 
 
 def held(kind="crash", by_name=None):
@@ -39,15 +32,10 @@ def test_the_faults_of_a_run_count_a_write_once_and_a_cell_adds_up_its_runs():
     for number in range(5):
         run.send("write", f"key {number}", "x" * 1024)
     guarantees = finished(outage(outage(run, writes=False), writes=False)).guarantees()
-    for test in filter(lambda test: test.met, guarantees.tests):
-        test.met.by_name[counts.RECENT_WRITES] = 1
-    alone = cell_of(table_of(guarantees), "crash")
-    assert (alone.rests_on, alone.thin) == (
-        "2 crashes, 6 writes read back, up to 5 KiB written",
-        "only 6 writes read back",
-    )
-    together = cell_of(table_of(guarantees, guarantees), "crash")
-    assert (together.rests_on, together.thin) == ("4 crashes in 2 runs, 12 writes read back, up to 5 KiB written", "")
+    alone, together = (cell_of(table_of(*runs), "crash") for runs in ([guarantees], [guarantees, guarantees]))
+    assert (alone.text, alone.met[counts.FAULTS]) == ("6 writes", 2)
+    assert (together.text, together.met[counts.FAULTS]) == ("12 writes", 4)
+    assert alone.met[counts.WRITTEN_BYTES] == together.met[counts.WRITTEN_BYTES] > 5 * 1024
 
 
 def test_a_fault_without_effect_is_no_evidence():
@@ -63,9 +51,7 @@ def test_a_power_loss_records_the_states_of_files_and_unsynced_renames():
     run.heal()
     table = table_of(finished(run).guarantees())
     cell = cell_of(table, "power loss")
-    assert cell.thin.endswith(
-        "a real power loss could undo the unsynced rename of n1/data, but the simulated one did not"
-    )
+    assert "could undo the unsynced rename of n1/data" in gaps(cell)[-1]
     assert [cell.met[name] for name in (counts.PARTIAL_FILES, "hole in a file", "torn append")] == [1, 1, 0]
 
 
@@ -82,31 +68,16 @@ def test_only_the_elements_that_are_still_queued_can_be_lost(dequeues, lasting):
     assert (met.by_name["enqueue"], met.by_name["dequeue"], met[counts.LASTING_WRITES]) == (2, dequeues, lasting)
 
 
-def test_the_table_names_what_no_run_has_met():
-    first = held(by_name={"dequeue": 0, counts.EARLIER_RESTARTS: 0, counts.WRITTEN_BYTES: 2048})
-    table = table_of(first)
-    assert table.thin_cells == ["all guarantees: no dequeue."]
-    assert table.never_met == ("all guarantees: no replica was restarted twice in one run.",)
-    assert cell_of(table, "crash").rests_on == (
-        "1 crash, 50 writes read back, up to 2 KiB written, no dequeue, no replica was restarted twice in one run"
-    )
-    table = table_of(first, held(by_name={"dequeue": 1, counts.EARLIER_RESTARTS: 1, counts.WRITTEN_BYTES: 20 * 2**20}))
-    assert (table.thin_cells, table.never_met) == ([], ())
-    assert cell_of(table, "crash").rests_on == "2 crashes in 2 runs, 100 writes read back, up to 20.0 MiB written"
-
-
-def test_a_zero_is_no_fact_about_runs_that_did_not_count_it():
-    table = table_of(held(by_name={counts.TAKEOVERS: 0}), held(by_name={counts.EARLIER_RUNS: 1}))
-    assert table.never_met == ()
+def test_the_advice_names_what_no_run_has_met():
+    first = held(by_name={"dequeue": 0})
+    assert table_of(first).advice == ("All guarantees: No element was dequeued before the fault.",)
+    assert table_of(first, held(by_name={"dequeue": 1})).advice == ()
 
 
 def test_a_run_without_counts_keeps_its_result_and_nothing_is_claimed_about_it():
     earlier = RunGuarantees(names=[WRITES], tests=[replace(held().tests[0], met=None)])
-    cell = cell_of(table_of(earlier), "crash")
-    assert (cell.state, cell.rests_on, cell.thin) == ("held", "evidence", "")
-    table = table_of(earlier, held())
-    assert cell_of(table, "crash").rests_on.endswith("; 1 more run")
-    assert table.never_met == ()
+    assert cell_of(table_of(earlier), "crash").text == "passed"
+    assert cell_of(table_of(earlier, held()), "crash").text == "50 writes"
 
 
 @pytest.mark.parametrize(
@@ -127,39 +98,29 @@ def test_a_finding_withdraws_held_under_the_faults_that_include_its_own(guarante
 
 
 @pytest.mark.parametrize(
-    ("kind", "fields", "thin"),
+    ("kind", "fields", "gap"),
     [
-        ("power loss", {"by_name": {counts.RECENT_WRITES: 0}}, "no write in the 0.5 s before"),
+        ("power loss", {"by_name": {counts.RECENT_WRITES: 0}}, "No write succeeded in the 0.5 s before."),
         ("power loss", {"by_name": {counts.RECENT_WRITES: 1}}, ""),
         ("restart", {"by_name": {counts.RECENT_WRITES: 0}}, ""),
         (
             "power loss",
             {"renamed_files": ["n1/data"]},
-            "a real power loss could undo the unsynced rename of n1/data, but the simulated one did not",
+            "A real power loss could undo the unsynced rename of n1/data, but the simulated one did not.",
         ),
         (
             "power loss",
             {"renamed_files": ["a", "b"]},
-            "a real power loss could undo the unsynced rename of a and 1 more file, but the simulated one did not",
+            "A real power loss could undo the unsynced rename of a and 1 more file, but the simulated one did not.",
         ),
-        ("restart", {"by_name": {counts.CLEAN_EXITS: 0}}, "no replica shut down without an error code"),
+        ("restart", {"by_name": {counts.CLEAN_EXITS: 0}}, "No replica shut down without an error code."),
         ("restart", {"by_name": {counts.CLEAN_EXITS: 1}}, ""),
-        ("restart", {"by_name": {counts.TOTAL_OUTAGES: 0}}, "never all replicas at once"),
+        ("restart", {"by_name": {counts.TOTAL_OUTAGES: 0}}, "The replicas were never all stopped at once."),
     ],
 )
-def test_the_evidence_is_thin_if_the_faults_could_not_have_provoked_a_common_loss(kind, fields, thin):
-    enough = Counts(by_name={counts.LASTING_WRITES: 10, counts.LASTING_DELETES: 3})
-    met = Counts.total([enough, Counts(**fields)], of_one_run=True)
-    assert [why_thin(guarantee, kind, met) for guarantee in (WRITES, DELETES)] == [thin, thin]
-
-
-@pytest.mark.parametrize(
-    ("guarantee", "thin"),
-    [(WRITES, "only 9 writes read back"), (DELETES, "only 2 deleted keys read again"), (READS, "only 8 writes")],
-)
-def test_the_evidence_is_thin_with_few_changes(guarantee, thin):
-    met = Counts(by_name={counts.LASTING_WRITES: 9, counts.LASTING_DELETES: 2, counts.WRITES: 8})
-    assert why_thin(guarantee, "pause", met) == thin
+def test_the_evidence_has_a_gap_if_the_faults_could_not_have_provoked_a_common_loss(kind, fields, gap):
+    for guarantee in (WRITES, DELETES):
+        assert gaps_of(guarantee, kind, Counts(**fields), has_leader=True) == ([gap] if gap else [])
 
 
 @pytest.mark.parametrize(
@@ -194,15 +155,15 @@ def test_a_shutdown_that_ends_with_an_error_is_no_clean_exit(exit_code, is_clean
 @pytest.mark.parametrize(
     ("injection", "zeros"),
     [
-        (FOLLOWER, ["the leader may have been spared", "never all replicas at once"]),
-        (LEADER, ["never all replicas at once"]),
+        (FOLLOWER, ["The leader may have been spared.", "The replicas were never all stopped at once."]),
+        (LEADER, ["The replicas were never all stopped at once."]),
         ({}, []),
     ],
 )
 def test_a_restart_has_to_hit_the_leader(injection, zeros):
     run = with_data()
     run.add(observation(POSSIBLE_LEADERS, "", ["n1"]))
-    assert finished(outage(run, "restart", **injection)).cells(WRITES)["restart"].thin.split(", ")[1:] == zeros
+    assert gaps(finished(outage(run, "restart", **injection)).cells(WRITES)["restart"]) == zeros
 
 
 # ---- failovers, and replicas that had to catch up
@@ -222,17 +183,17 @@ def isolated_primary(writers, leaders=("n1",)):
 @pytest.mark.parametrize(
     ("writers", "leaders", "zeros"),
     [
-        (["n1"], ["n1"], ["no other replica took over"]),
-        ([], ["n1"], ["no other replica took over"]),
+        (["n1"], ["n1"], [counts.TAKEOVERS]),
+        ([], ["n1"], [counts.TAKEOVERS]),
         (["n1", "n2"], ["n1"], []),
-        (["n1"], ALL, ["no other replica acknowledged a write meanwhile"]),
+        (["n1"], ALL, [counts.WRITES_ELSEWHERE]),
         (["n2"], ALL, []),
     ],
 )
-def test_a_missing_failover_is_shown_with_the_cell(writers, leaders, zeros):
+def test_a_missing_failover_is_counted(writers, leaders, zeros):
     cell = finished(isolated_primary(writers, leaders)).cells(WRITES)["network"]
-    assert cell.state == "held" and "no other" not in cell.thin
-    assert [phrase for phrase in cell.rests_on.split(", ") if phrase.startswith("no other")] == zeros
+    assert cell.state == "held"
+    assert list(filter(cell.met.is_zero, (counts.TAKEOVERS, counts.WRITES_ELSEWHERE))) == zeros
 
 
 def read_only_at(*readers, role=None):
@@ -248,29 +209,25 @@ def read_only_at(*readers, role=None):
 
 
 @pytest.mark.parametrize(
-    ("readers", "role", "zeros"),
+    ("readers", "role", "unread"),
     [
-        (["n1"], "backup", ["no backup was read"]),
-        (["n1"], "replica", ['no server in the role "replica" was read']),
+        (["n1"], "backup", ["backup"]),
         (["n1", "n2"], "backup", []),
-        (["n1", "n2"], None, ["n3 was not read"]),
+        (["n1", "n2"], None, ["n3"]),
         (ALL, None, []),
     ],
 )
-def test_a_role_or_replica_that_no_read_reached_is_shown_with_the_cell(readers, role, zeros):
-    table = table_of(read_only_at(*readers, role=role))
-    for guarantee in (WRITES, RECOVERY):
-        assert cell_of(table, "no fault", guarantee).rests_on.split(", ")[1:] == zeros
-    assert [sentence.rpartition(": ")[2].rstrip(".") for sentence in table.never_met] == zeros
+def test_a_cell_knows_the_roles_or_replicas_that_no_read_reached(readers, role, unread):
+    assert cell_of(table_of(read_only_at(*readers, role=role)), "no fault").met.unread == unread
 
 
 def test_a_replica_is_unread_only_if_no_run_of_the_cell_has_read_it():
     table = table_of(read_only_at("n1"), read_only_at("n1", "n2"), read_only_at("n1"))
-    assert cell_of(table, "no fault").rests_on.split(", ")[1:] == ["n3 was not read"]
+    assert cell_of(table, "no fault").met.unread == ["n3"]
 
 
 @pytest.mark.parametrize(
-    ("writers", "readers", "is_thin"),
+    ("writers", "readers", "has_gap"),
     [
         pytest.param(["n1"], ["n1"], True, id="only the primary serves"),
         pytest.param(["n1"], ["n1", "n3"], False, id="a backup serves reads"),
@@ -279,17 +236,16 @@ def test_a_replica_is_unread_only_if_no_run_of_the_cell_has_read_it():
         pytest.param(ALL, ["n1"], False, id="every replica took writes"),
     ],
 )
-def test_a_recovery_is_thin_unless_a_replica_that_missed_writes_was_read(writers, readers, is_thin):
+def test_a_recovery_has_gap_unless_a_replica_that_missed_writes_was_read(writers, readers, has_gap):
     run = isolated_primary(writers)
     finished(run)
     run.events = [event for event in run.events if event["f"] != "read" or event["replica"] in readers]
-    assert bool(run.lacks(RECOVERY, "network", counts.CAUGHT_UP_READS)) == is_thin
+    assert bool(run.lacks(RECOVERY, "network", counts.CAUGHT_UP_READS)) == has_gap
 
 
 def test_a_measurement_of_nothing_shows_its_zeros():
     cell = finished(outage(with_data("staleness"), "pause", writes=False, **FOLLOWER)).cells(READS)["pause"]
-    assert (cell.state, cell.marked_text) == ("measured", "none stale (thin)")
-    assert "no write succeeded during the fault" in cell.thin
+    assert cell.state == "measured" and "No write succeeded during the fault." in gaps(cell, READS)
 
 
 def test_a_level_without_a_commit_since_the_fault_is_named():
@@ -302,30 +258,14 @@ def test_a_level_without_a_commit_since_the_fault_is_named():
     run.send("transaction", "", [["append", "x@rc", 4]], [["append", "x@rc", 4]])
     run.checks = []
     cells = run.cells("transactions are isolated")
-    assert cells["pause"].thin == "only 2 writes, no writing transaction at serializable committed"
-    assert cells["no fault"].thin == "only 2 writes"
+    assert gaps(cells["pause"], "transactions are isolated") == ["No writing transaction at serializable committed."]
+    assert gaps(cells["no fault"], "transactions are isolated") == []
 
 
-def test_missing_elements_are_not_outranked_by_a_run_without_dequeues():
-    doubt = RunGuarantees(tests=[GuaranteeTest(guarantee=WRITES, faults="crash", reason=ALL_DELIVERED.name)])
-    cell = cell_of(table_of(held(by_name={"dequeue": 0}), doubt), "crash")
-    assert (cell.state, cell.reason) == ("unknown", ALL_DELIVERED.explain())
-    cell = cell_of(table_of(doubt, held(by_name={"dequeue": 1})), "crash")
-    assert cell.state == "held" and "1 other run lacked elements" in cell.rests_on
+def test_a_leader_that_nobody_took_over_from_leads_to_the_key_that_promotes():
+    def outage(leader_hits, takeovers):
+        return held("crash", {counts.LEADER_HITS: leader_hits, counts.TAKEOVERS: takeovers})
 
-
-def test_a_table_without_any_takeover_names_the_key_that_promotes():
-    def outage(kind, takeovers):
-        return held(kind, {counts.LEADER_HITS: 1, counts.TAKEOVERS: takeovers})
-
-    sentence = table_of(outage("crash", 0)).never_met[0]
-    assert sentence.startswith("No failover was tested") and "`promote`" in sentence
-    assert sentence not in table_of(outage("crash", 0), outage("pause", 1)).never_met
-
-
-def test_the_markdown_marks_thin_evidence_and_names_what_never_occurred():
-    markdown = JobSummary(
-        "title", consistency=[table_of(held(by_name={"dequeue": 0, counts.TAKEOVERS: 0}))]
-    ).as_markdown("done")
-    assert "held (thin)" in markdown and "not covered: all guarantees: no other replica took over." in markdown
-    assert "thin" not in JobSummary("title", consistency=[table_of(held())]).as_markdown("done")
+    (sentence,) = table_of(outage(1, 0)).advice
+    assert "No failover was tested" in sentence and "`promote`" in sentence
+    assert table_of(outage(1, 0), outage(1, 1)).advice == table_of(outage(0, 0)).advice == ()

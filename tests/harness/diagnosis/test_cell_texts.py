@@ -4,22 +4,15 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.guarantees import DELIVERED_ONCE, ORDER_KEPT
-from rashomon.harness.diagnosis.cell_evidence import (
-    PHRASE_BY_ZERO,
-    describe_evidence,
-    faults_in_plural,
-    format_size,
-    needs_more_work,
-    why_thin,
-)
-from rashomon.harness.diagnosis.consistency import CellEntry, TableBuilder, kept_cluster_down
-from rashomon.harness.diagnosis.held_rules import ALL_DELIVERED, EARLIER_WRITE
+from rashomon.harness.diagnosis.cell_evidence import count_passed, faults_in_plural, format_size, needs_more_work
+from rashomon.harness.diagnosis.consistency import TableBuilder
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import Counts
-from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
+from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
+from tests.support.consistency_tables import cell_of, table_of, tally_of
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES
 
-ENOUGH = {counts.FAULTS: 2, counts.WRITES: 50, counts.LASTING_WRITES: 40}
+ENOUGH = {counts.FAULTS: 2, counts.WRITES: 50, counts.LASTING_WRITES: 40, counts.LATER_READS: 1200}
 
 
 @pytest.mark.parametrize(
@@ -36,27 +29,27 @@ def test_the_plural_of_each_kind_of_fault():
 
 
 @pytest.mark.parametrize(
-    ("guarantee", "kind", "more", "text"),
+    ("guarantee", "kind", "text"),
     [
-        (READS, "no fault", {}, "50 writes"),
-        (READS, "crash", {counts.MISSED_WRITES: 1, counts.WRITTEN_BYTES: 9}, "2 crashes, 50 writes"),
-        (RECOVERY, "pause", {counts.MISSED_WRITES: 1}, "2 pauses, 1 write to catch up on"),
-        (RECOVERY, "pause", {counts.MISSED_WRITES: 0}, "2 pauses, 50 writes, no write to catch up on"),
-        (WRITES, "clock", {counts.FAULTS: 1}, "1 clock fault (a, b), 40 writes read back"),
-        (WRITES, "crash", {}, "2 crashes, 40 writes read back, data in x and 1 more"),
+        (WRITES, "crash", "40 writes"),
+        (DELETES, "crash", "1 delete"),
+        (READS, "no fault", "1,200 reads"),
+        ("results are correct", "crash", "50 writes"),
+        ("transactions are isolated", "crash", "50 transactions"),
+        (RECOVERY, "pause", "2 faults"),
+        (RECOVERY, "no fault", "50 writes"),
     ],
 )
-def test_the_evidence_has_the_counts_that_concern_its_cell(guarantee, kind, more, text):
-    met = Counts(by_name=ENOUGH | more, fault_names=["a", "b"], data_files=["x", "y"])
-    assert describe_evidence(guarantee, kind, met) == text
+def test_a_cell_has_the_count_that_concerns_its_row(guarantee, kind, text):
+    assert count_passed(guarantee, kind, Counts(by_name=ENOUGH | {counts.LASTING_DELETES: 1})) == text
 
 
-def test_the_phrase_of_each_zero_fits_into_a_list_within_a_sentence():
-    assert all(phrase.islower() and "," not in phrase for phrase in PHRASE_BY_ZERO.values())
-
-
-def test_only_the_evidence_for_kept_writes_needs_lasting_writes():
-    assert why_thin(READS, "pause", Counts(by_name={counts.WRITES: 10})) == ""
+@pytest.mark.parametrize(
+    ("guarantee", "count", "enough"), [(DELETES, counts.LASTING_DELETES, 3), (READS, counts.WRITES, 10)]
+)
+def test_few_changes_need_more_operations(guarantee, count, enough):
+    results = [needs_more_work(guarantee, "pause", Counts(by_name={count: number})) for number in (enough - 1, enough)]
+    assert results == [True, False]
 
 
 @pytest.mark.parametrize(
@@ -71,117 +64,40 @@ def test_more_operations_help_only_against_few_changes_and_missing_dequeues(more
 
 
 def result(kind="crash", guarantee=WRITES, outcome="held", more=(), **fields):
-    met = Counts(by_name=ENOUGH | dict(more))
-    return GuaranteeTest(
-        **{"guarantee": guarantee, "faults": kind, "outcome": outcome, "detail": "x", "met": met, **fields}
+    fields = {"detail": "x", "met": Counts(by_name=ENOUGH | dict(more)), **fields}
+    return RunGuarantees(
+        names=[guarantee], tests=[GuaranteeTest(guarantee=guarantee, faults=kind, outcome=outcome, **fields)]
     )
-
-
-def missed(kind="crash", guarantee=WRITES):
-    return MissedTest(guarantee=guarantee, faults=kind, reason=EARLIER_WRITE.name)
-
-
-def builder_of(*tests, **options):
-    """Return a builder with one run for each test. The runs are named 1, 2 and so on."""
-    builder = TableBuilder("store", **options)
-    for number, test in enumerate(tests, 1):
-        field = "missed" if isinstance(test, MissedTest) else "tests"
-        builder.add_tests(RunGuarantees(names=[test.guarantee], **{field: [test]}), str(number))
-    return builder
-
-
-def cell_of(builder, kind="crash"):
-    return next(cell for cell in builder.build().rows[0].cells if cell.faults == kind)
-
-
-def test_a_column_without_a_run_says_what_to_add():
-    cell = cell_of(builder_of(result(), columns={"restart"}), "restart")
-    assert (cell.state, cell.reason) == snapshot(
-        (
-            "not tested",
-            "No run has stopped a replica cleanly; a restart after a kill counts as a crash. Add `restart` to `faults`, or let a search run longer.",
-        )
-    )
-
-
-@pytest.mark.parametrize(("test", "state"), [(result("pause"), "unknown"), (missed(), "unknown"), (result(), "held")])
-def test_a_kind_of_fault_that_cannot_be_tested_is_unknown_unless_a_run_has_a_result(test, state):
-    options = {"columns": {"crash"}, "unknown_kinds": ["crash"], "reason_by_excluded_kind": {"crash": "It is sealed."}}
-    cell = cell_of(builder_of(test, **options))
-    assert (cell.state, cell.reason) == (state, "It is sealed." if state == "unknown" else "")
 
 
 @pytest.mark.parametrize(("faults", "kind"), [(["crash"], "crash"), ([], "no fault")])
-def test_damage_next_to_other_clusters_makes_its_cell_unknown(faults, kind):
-    builder = builder_of(result(kind))
-    for run in ("first", "second"):
-        builder.add_doubt(Damage(guarantee=WRITES, anomaly="lost write", faults=faults), run)
-    cell = cell_of(builder, kind)
-    assert cell.evidence == (CellEntry("unknown", "first"),)
-    assert cell.reason == snapshot(
-        "A violation has occurred only next to other clusters so far. Search again with --jobs 1 --seed N."
+def test_damage_next_to_other_clusters_empties_its_cell(faults, kind):
+    builder = TableBuilder("store")
+    builder.add_tests("valid", result(kind), "run")
+    builder.add_doubt(Damage(guarantee=WRITES, anomaly="lost write", faults=faults))
+    cell = cell_of(builder.build(tally_of("valid", "unknown")), kind)
+    assert (cell.text, cell.reason) == snapshot(
+        ("", "A violation has occurred only next to other clusters so far. Search again with --jobs 1 --seed N.")
     )
-
-
-def test_a_finding_under_an_included_fault_is_linked_from_the_cell():
-    cells = []
-    for found_under in ("no fault", "crash"):
-        builder = builder_of(result("power loss"))
-        builder.add_finding("finding 1", Damage(guarantee=WRITES, anomaly="lost write", faults=[found_under]), "found")
-        cells.append(cell_of(builder, "power loss"))
-    assert {cell.evidence for cell in cells} == {(CellEntry("unknown", "found"),)}
-    assert [cell.reason for cell in cells] == snapshot(
-        [
-            "The guarantee was violated even without a fault. That finding hides other causes.",
-            "A power loss includes a crash, under which the guarantee was violated. That finding hides other causes.",
-        ]
-    )
-
-
-@pytest.mark.parametrize(
-    ("anomaly", "were_all_down", "expected"),
-    [("no progress", True, True), ("no progress", False, False), ("lost write", True, False)],
-)
-def test_a_cluster_stayed_down_if_nothing_succeeded_after_all_replicas_had_been_down(anomaly, were_all_down, expected):
-    assert kept_cluster_down(Damage(guarantee=RECOVERY, anomaly=anomaly, were_all_down=were_all_down)) == expected
-
-
-@pytest.mark.parametrize("guarantee", [WRITES, DELETES, READS])
-def test_data_is_not_checked_if_the_cluster_stayed_down(guarantee):
-    builder = builder_of(missed(guarantee=guarantee))
-    for kind in ("crash", "restart"):
-        builder.add_finding(
-            "", Damage(guarantee=RECOVERY, anomaly="no progress", faults=[kind], were_all_down=True), ""
-        )
-    (row,) = [row for row in builder.build().rows if row.guarantee == guarantee]
-    assert row.cells[0].reason.startswith("The replicas did not return")
 
 
 @pytest.mark.parametrize(
     ("guarantee", "elements", "text"), [(DELIVERED_ONCE, 3, "3 repeated"), (ORDER_KEPT, 0, "none reordered")]
 )
 def test_a_measurement_counts_its_elements(guarantee, elements, text):
-    cell = cell_of(builder_of(result(guarantee=guarantee, outcome="measured", elements=elements, met=None)))
-    assert (cell.text, cell.rests_on) == (text, "")
+    (cell,) = table_of(result(guarantee=guarantee, outcome="measured", elements=elements, met=None)).cells
+    assert cell.text == text
 
 
-def test_a_measurement_of_nothing_adds_up_its_runs():
+def test_without_stale_reads_a_measurement_counts_the_reads():
     nothing = result(guarantee=READS, outcome="measured")
-    cell = cell_of(builder_of(nothing, nothing))
-    assert (cell.state, cell.evidence) == ("measured", (CellEntry("none stale", "1"),))
-    assert cell.rests_on == "4 crashes in 2 runs, 100 writes"
+    (cell,) = table_of(nothing, nothing).cells
+    assert (cell.state, cell.text) == ("measured", "2,400 reads")
 
 
-def test_the_runs_with_missing_elements_are_counted_and_the_last_is_linked():
-    doubt = result(outcome="unknown", reason=ALL_DELIVERED.name, met=None)
-    assert cell_of(builder_of(result(more={counts.DEQUEUE: 0}), doubt, doubt)).evidence == (CellEntry("unknown", "3"),)
-    rests_on = cell_of(builder_of(result(), result(met=None), doubt, doubt)).rests_on
-    assert "; 1 more run; 2 other runs lacked elements" in rests_on
-
-
-def test_thin_cells_are_named_by_their_rows_and_columns():
-    few = {counts.WRITES: 1}
-    tests = [result("pause", READS, more=few), result("crash", RECOVERY, more=few), result()]
-    assert builder_of(*tests).build().thin_cells == snapshot(
-        ['"replicas recover" under crash; "reads are current" under pause: only 1 write.']
+def test_advice_names_its_cells_by_their_rows_and_columns():
+    spared = {counts.LEADER_HITS: 0}
+    runs = [result("pause", READS, more=spared), result("crash", RECOVERY, more=spared), result()]
+    assert table_of(*runs, RunGuarantees(leaders=["leader"])).advice == snapshot(
+        ('"replicas recover" under crash; "reads are current" under pause: The leader may have been spared.',)
     )

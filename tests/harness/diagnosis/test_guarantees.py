@@ -25,7 +25,7 @@ def test_a_valid_run_earns_held_for_what_it_could_have_seen():
     run.finish({"a": 1})
     assert run.row(WRITES) == run.row(READS) == {"no fault": "held", "power loss": "held"}
     assert run.row(RECOVERY) == {"no fault": "unknown", "power loss": "held"}
-    assert "no write to catch up on" in run.cells(RECOVERY)["power loss"].thin
+    assert run.lacks(RECOVERY, "power loss", "missed writes")
     assert set(run.row(DELETES).values()) == {"not tested"}
     assert set(run.row(WRITES, is_sound=False).values()) == {"unknown"}
 
@@ -94,9 +94,8 @@ def test_a_stale_read_stands_only_under_its_fault_and_leaves_the_writes_held():
 def test_stale_reads_that_are_allowed_are_measured_for_each_fault():
     run = stale_during_partition("staleness")
     run.finish({"a": 1, "b": 3, "c": 4})
-    assert run.row(READS) == {"network": "at least 1,500.0 ms stale"} | dict.fromkeys(
-        ["no fault", "pause", "crash"], "none stale"
-    )
+    counts = {"no fault": "1 read", "pause": "1 read", "crash": "2 reads"}
+    assert run.row(READS) == {"network": "at least 1,500.0 ms stale", **counts}
 
 
 def test_a_stale_read_does_not_hide_damage_that_only_the_recovery_shows():

@@ -20,7 +20,6 @@ from rashomon.harness.checkers.run.client_observations import (
 from rashomon.harness.checkers.run.final_reads import STOPPED_WAITING
 from rashomon.harness.checkers.run.liveness import SILENT, observation
 from rashomon.harness.diagnosis import guarantees as guarantees_module
-from rashomon.harness.diagnosis.consistency import tables_of_runs
 from rashomon.harness.diagnosis.held_rules import RULES, explain_shortfall
 from rashomon.harness.history.counts import (
     LASTING_OVERWRITES,
@@ -30,6 +29,7 @@ from rashomon.harness.history.counts import (
     WRITES_DURING,
 )
 from rashomon.harness.history.faults import EXITED
+from tests.support.consistency_tables import cell_of, table_of
 from tests.support.staged_runs import ALL, DELETES, READS, RECOVERY, WRITES, Run, with_data
 
 FOLLOWER = {"targets": ["n2"], "roles": {"n2": "follower"}}
@@ -99,25 +99,24 @@ def cut_off(replica, role, leaders, peers=ALL, **spec):
     return finished(run, observation(POSSIBLE_LEADERS, "", leaders))
 
 
-def network_cell(*runs):
-    (table,) = tables_of_runs(("store", run, "run") for run in runs)
-    return next(cell for row in table.rows for cell in row.cells if (row.guarantee, cell.faults) == (WRITES, "network"))
+def may_have_spared_leader(*runs):
+    return any(sentence.endswith("The leader may have been spared.") for sentence in table_of(*runs).advice)
 
 
-def test_every_cell_is_thin_until_a_conclusive_run_has_cut_off_the_leader():
+def test_the_report_says_so_until_a_conclusive_run_has_cut_off_the_leader():
     follower = cut_off("n2", "follower", ["n1"]).guarantees()
     leader = cut_off("n1", "leader", ["n1"])
     partly = cut_off("n1", "leader", ["n1"], peers=["n2"]).guarantees()
-    cell = network_cell(follower, partly, leader.guarantees(is_sound=False))
-    assert cell.thin.endswith("the leader may have been spared")
-    assert "spared" not in network_cell(follower, leader.guarantees()).rests_on
+    assert may_have_spared_leader(follower, partly, leader.guarantees(is_sound=False))
+    assert not may_have_spared_leader(follower, leader.guarantees())
 
 
 def test_an_unknown_leader_takes_a_fault_of_each_replica_that_takes_writes(tmp_path):
     first, second = (
         cut_off(replica, None, ["n1", "n3"], **described(tmp_path)).guarantees() for replica in ("n1", "n3")
     )
-    assert "the leader may have been spared" in network_cell(first, second).thin  # two elections
+    assert cell_of(table_of(first, second), "network").met.is_zero(LEADER_HITS)  # two elections
+    assert not may_have_spared_leader(first, second)  # the store may have no leader at all
     run = outage(outage(with_data(**described(tmp_path)), "pause", targets=["n1"]), "pause", targets=["n3"])
     assert finished(run, observation(POSSIBLE_LEADERS, "", ["n1", "n3"])).lacks(WRITES, "pause", LEADER_HITS) == ""
 
@@ -564,7 +563,7 @@ def test_a_stale_read_is_fixed_if_the_writes_now_wait_but_not_if_no_read_looks_f
     assert "network" not in run.guarantees(missed_stale_reads=True).passed_kinds(READS)
 
 
-def test_held_says_what_it_rests_on():
+def test_held_says_what_has_passed():
     run = with_data()
     run.send("write", "b", 2)
     run.send("delete", "b")
@@ -574,24 +573,24 @@ def test_held_says_what_it_rests_on():
     held = [test for test in finished(run).guarantees().tests if test.outcome == "held"]
     assert {f"{test.guarantee}, {test.faults}": test.detail for test in held} == snapshot(
         {
-            "writes are kept, no fault": "1 write read back",
-            "writes are kept, network": "1 network fault (partition), 2 writes read back",
-            "writes are kept, pause": "1 pause, 2 writes read back, no other replica acknowledged a write meanwhile",
-            "writes are kept, power loss": "1 power loss, 1 write read back, up to 2 bytes written, data in n1/data and 2 more, no write in the 0.5 s before, no replica was restarted twice in one run, no file was left partly written",
-            "deletes are kept, no fault": "1 deleted key read again",
-            "deletes are kept, network": "1 network fault (partition), 1 deleted key read again",
-            "deletes are kept, pause": "1 pause, 1 deleted key read again, no other replica acknowledged a write meanwhile",
-            "deletes are kept, power loss": "1 power loss, 1 deleted key read again, no write in the 0.5 s before",
+            "writes are kept, no fault": "1 write",
+            "writes are kept, network": "2 writes",
+            "writes are kept, pause": "2 writes",
+            "writes are kept, power loss": "1 write",
+            "deletes are kept, no fault": "1 delete",
+            "deletes are kept, network": "1 delete",
+            "deletes are kept, pause": "1 delete",
+            "deletes are kept, power loss": "1 delete",
             "results are correct, no fault": "2 writes",
-            "results are correct, network": "1 network fault (partition), 3 writes",
-            "results are correct, pause": "1 pause, 3 writes",
-            "results are correct, power loss": "1 power loss, 2 writes",
-            "replicas recover, network": "1 network fault (partition), 1 write to catch up on",
-            "replicas recover, pause": "1 pause, 3 writes, no write to catch up on",
-            "replicas recover, power loss": "1 power loss, 2 writes, no write to catch up on",
-            "reads are current, no fault": "2 writes",
-            "reads are current, network": "1 network fault (partition), 3 writes",
-            "reads are current, pause": "1 pause, 3 writes, no write succeeded during the fault",
-            "reads are current, power loss": "1 power loss, 2 writes",
+            "results are correct, network": "3 writes",
+            "results are correct, pause": "3 writes",
+            "results are correct, power loss": "2 writes",
+            "replicas recover, network": "1 fault",
+            "replicas recover, pause": "1 fault",
+            "replicas recover, power loss": "1 fault",
+            "reads are current, no fault": "1 read",
+            "reads are current, network": "1 read",
+            "reads are current, pause": "1 read",
+            "reads are current, power loss": "1 read",
         }
     )

@@ -58,9 +58,8 @@ def test_the_repeat_of_a_finding_is_excused_only_from_the_rules_about_its_faults
 
 
 def test_the_cells_that_each_zero_limits():
-    data = {WRITES, DELETES, READS, "results are correct", ISOLATED}
     outages, restarts, kept = {"network", "pause", *STOPS}, {"restart", *STOPS}, {WRITES, DELETES}
-    thin = {
+    cells_by_zero = {
         "leader hit": (GUARANTEES, {"network", "pause", "crash", "restart"}),
         "write during fault": ({READS}, {"network", "pause"}),
         "missed writes": ({RECOVERY}, outages),
@@ -74,17 +73,11 @@ def test_the_cells_that_each_zero_limits():
         "restart from disk": (kept, {"disk"}),
         **{f"writing transaction at {level}": ({ISOLATED}, FAULT_KINDS) for level in SQL_LEVELS},
     }
-    shown = {
-        "takeover": (data, outages),
-        "write at another replica": (kept, outages),
-        "replica that had restarted before": ({WRITES}, restarts),
-        "partly written file": ({WRITES}, {"power loss"}),
-    }
-    assert {zero.name: zero.is_thin for zero in ZEROS} == dict.fromkeys(thin, True) | dict.fromkeys(shown, False)
+    assert {zero.name for zero in ZEROS} == cells_by_zero.keys()
     for zero in ZEROS:
         met = Counts(by_name={zero.name: 0})
         limited = {cell for cell in product(GUARANTEES, FAULT_KINDS) if zero.limits(*cell, met)}
-        assert limited == set(product(*(thin | shown)[zero.name])), zero.name
+        assert limited == set(product(*cells_by_zero[zero.name])), zero.name
 
 
 def test_only_the_habits_of_the_client_affect_other_runs():

@@ -19,6 +19,7 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import Subject, load_entry
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees, RunResult
+from tests.support.consistency_tables import tally_of
 from tests.support.search_runs import STORE, capable_machine, choice_of, damage, subject_of, violation  # noqa: F401
 from tests.support.sql_histories import checked, lost_update
 
@@ -82,7 +83,7 @@ def test_the_pattern_is_tried_again_with_the_weaker_promise_also_after_resuming(
         assert fit_choice(trial.choice, subject_of()).allowances == EVENTUAL
         assert current.case_of(next(current.repeats.trials())).consistency is None
         assert current.outcome().verdict == "violation"
-        assert "`consistency: eventual`" in dict(table_of_search(current.state, 0, "").remarks)["later runs"]
+        assert "`consistency: eventual`" in table_of_search(current.state, 0, "").advice[0]
 
 
 def test_stale_reads_hide_nothing_so_their_pattern_is_not_tried_again():
@@ -112,8 +113,8 @@ def test_a_weaker_promise_can_hold_next_to_a_finding_without_a_fault(weakened, s
     builder = TableBuilder("store", weakened=weakened)
     builder.add_finding("finding 1", Damage(guarantee=TRANSACTIONS_ISOLATED, anomaly="write skew"), "first")
     held = GuaranteeTest(guarantee=TRANSACTIONS_ISOLATED, faults="pause", outcome="held", detail="runs")
-    builder.add_tests(RunGuarantees(tests=[held]), "second")
-    assert [cell.state for cell in builder.build().rows[0].cells] == ["violated", state]
+    builder.add_tests("valid", RunGuarantees(tests=[held]), "second")
+    assert [cell.state for cell in builder.build(tally_of("violation", "valid")).rows[0].cells] == ["violated", state]
 
 
 def test_levels_without_an_isolation_setting_are_rejected():

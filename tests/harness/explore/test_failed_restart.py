@@ -18,6 +18,7 @@ from rashomon.harness.explore.real.state import Run
 from rashomon.harness.explore.real.subject import make_subjects
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from rashomon.harness.systems.start_lines.lines import FailedRestart
+from tests.support.consistency_tables import tally_of
 from tests.support.search_runs import STORE
 from tests.support.start_lines import describe_operated_store
 
@@ -89,20 +90,14 @@ def test_a_search_is_unknown_if_no_run_could_decide_a_kind_of_fault(rule: HeldRu
     assert finished_search(STORE, undecided, held).outcome().exit_code == 0
 
 
-def test_a_restart_after_a_kill_is_told_from_a_clean_stop() -> None:
-    builder = TableBuilder("kv", {"restart"})
-    builder.add_finding("finding 1", Damage(guarantee="writes are kept", anomaly="lost write", faults=["crash"]), "run")
-    table = builder.build()
-    assert table and table.reasons[0].text.startswith("No run has stopped a replica cleanly; a restart after a kill")
-
-
-def test_the_cells_of_those_faults_are_unknown() -> None:
-    builder = TableBuilder("kv", {"crash", "pause"}, {"crash": "It is sealed."}, ["crash"])
+def test_the_cells_of_those_faults_are_empty_and_have_the_reason() -> None:
+    builder = TableBuilder("kv", {"crash", "pause"}, {"crash": "It is sealed."})
     builder.add_finding(
         "finding 1", Damage(guarantee="writes are kept", anomaly="lost write", faults=["network"]), "run"
     )
-    table = builder.build()
-    assert table and [cell.state for cell in table.rows[0].cells] == ["violated", "not tested", "unknown"]
+    table = builder.build(tally_of("violation"))
+    assert table and table.columns == ["network"]
+    assert table.notes == ("All guarantees under crash: It is sealed.",)
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from rashomon.harness.diagnosis.cell_evidence import gaps_of
 from rashomon.harness.diagnosis.fault_kinds import RESTART, planned_kinds
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.history.counts import LEADER_HITS, MISSED_WRITES, WRITES, Counts
@@ -42,6 +43,10 @@ def openings(search, system):
     return [case for trial, case in play(search, system, OPENING + 5) if trial.is_opening]
 
 
+def is_complete(cell):
+    return cell.state == "held" and not gaps_of(RECOVERY, cell.faults, cell.met, has_leader=True)
+
+
 def recovery_cells(search):
     (row,) = table_of_search(search.state, 0, "mine").rows
     return {cell.faults: cell for cell in row.cells if cell.faults != "no fault"}
@@ -50,14 +55,14 @@ def recovery_cells(search):
 def test_a_system_with_failover_needs_no_further_run(tmp_path):
     search = search_of(describe(tmp_path))
     assert len(openings(search, recovering_only_from("leader"))) == OPENING
-    assert {cell.marked_text for cell in recovery_cells(search).values()} == {"held"}
+    assert {is_complete(cell) for cell in recovery_cells(search).values()} == {True}
 
 
 def test_without_failover_a_follower_is_hit_by_each_kind_of_fault(tmp_path):
     search = search_of(describe(tmp_path))
     added = openings(search, recovering_only_from("follower"))[OPENING:]
     assert list(map(targets_of, added)) == [["follower"]] * 2 + [["leader", "follower"]]
-    assert {cell.marked_text for cell in recovery_cells(search).values()} == {"held"}
+    assert {is_complete(cell) for cell in recovery_cells(search).values()} == {True}
 
 
 def test_a_resumed_search_hits_a_follower_if_an_earlier_version_had_withheld_the_cell(tmp_path):
@@ -108,13 +113,13 @@ def test_the_search_aims_at_the_only_replica_that_takes_writes(tmp_path):
     assert targets_of(cases[0]) == ["leader"]
     assert not any("in turn" in case.case for case in cases)
     assert "one follower does not hear the leader" in search.plans[0].pattern_names
-    assert recovery_cells(search)["network"].marked_text == "held"
+    assert is_complete(recovery_cells(search)["network"])
 
 
-def test_if_all_replicas_take_writes_a_cell_is_thin_until_each_was_hit(tmp_path):
+def test_if_all_replicas_take_writes_the_search_hits_each_of_them(tmp_path):
     search = search_of(describe(tmp_path, "read write", leader=""))
     play(search, always_held("n1", "n2", "n3"), 1)
-    assert recovery_cells(search)["network"].thin == "the leader may have been spared"
+    assert recovery_cells(search)["network"].met.is_zero(LEADER_HITS)
     added = [case for case in openings(search, always_held("n1", "n2", "n3")) if "in turn" in case.case]
     assert [planned_kinds(case) for case in added] == [["network"], ["pause"]]
-    assert {recovery_cells(search)[kind].marked_text for kind in ("network", "pause", "crash")} == {"held"}
+    assert all(is_complete(recovery_cells(search)[kind]) for kind in ("network", "pause", "crash"))

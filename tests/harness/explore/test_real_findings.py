@@ -145,7 +145,7 @@ def test_missing_data_is_no_finding_and_gets_the_full_wait_if_its_cause_is_new(s
     assert record(search, [FEW_COPIES], [missing]) == [["lost write"]]
     assert (search.confirmations.pending, search.outcome().tallies[0].anomalies) == ([], ["lost write"])
     (row,) = table_of_search(search.state, 0, "mine").rows
-    assert [cell.text for cell in row.cells] == ["not tested", "finding 1", "missing", *3 * ["not tested"]]
+    assert [cell.text for cell in row.cells] == ["", "finding 1", "missing", "", "", ""]
 
     assert record(search, [replace(missing, cause="election")]) == [["lost write"]]
     again = search.next_trial()

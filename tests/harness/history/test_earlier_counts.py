@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.diagnosis.consistency import tables_of_runs
 from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.report.parse_results import parse_results
+from tests.support.consistency_tables import table_of
 from tests.support.staged_runs import WRITES
 
 MET = {
@@ -46,32 +46,34 @@ def parsed(guarantees):
 
 
 def only_cell(guarantees):
-    (table,) = tables_of_runs([("store", parsed(guarantees), "run")])
-    return table.rows[0].cells[0]
+    return table_of(parsed(guarantees)).rows[0].cells[0]
 
 
 def test_a_cell_rests_on_the_same_counts():
     cell = only_cell(stored())
-    assert (cell.rests_on, cell.thin) == ("2 crashes, 50 writes read back, up to 2 KiB written, data in n1/data", "")
+    assert (cell.text, cell.met["faults"], cell.met["written bytes"]) == ("50 writes", 2, 2048)
 
 
 @pytest.mark.parametrize(
-    ("guarantees", "thin"),
+    ("guarantees", "gap"),
     [
-        (stored(idle_seconds=2.5), "no write in the 0.5 s before"),
-        (stored(events=["enqueue"]), "no dequeue"),
+        (stored(idle_seconds=2.5), "No write succeeded in the 0.5 s before."),
+        (stored(events=["enqueue"]), "No element was dequeued before the fault."),
         (stored(events=["dequeue", "enqueue"]), ""),
-        (stored(hits=()), "the leader may have been spared"),
+        (stored(hits=()), "The leader may have been spared."),
         (stored("power loss", hits=()), ""),
         (stored("restart", fault_names=["restart"]), ""),
-        (stored("restart", fault_names=["restart"], spared_replica=True), "never all replicas at once"),
-        (stored("restart", failed_exits=1), "no replica shut down without an error code"),
+        (
+            stored("restart", fault_names=["restart"], spared_replica=True),
+            "The replicas were never all stopped at once.",
+        ),
+        (stored("restart", failed_exits=1), "No replica shut down without an error code."),
         (stored("restart", failed_exits=1, events=["clean exit"]), ""),
-        (stored("disk", fault_names=["disk-slow"]), "no disk error"),
+        (stored("disk", fault_names=["disk-slow"]), "No disk error occurred."),
     ],
 )
-def test_thin_evidence_stays_thin(guarantees, thin):
-    assert only_cell(guarantees).thin == thin
+def test_the_gaps_of_the_evidence_are_kept(guarantees, gap):
+    assert [text.partition(": ")[2] for text in table_of(parsed(guarantees)).advice] == ([gap] if gap else [])
 
 
 @pytest.mark.parametrize(
@@ -84,7 +86,7 @@ def test_a_run_without_counts_still_has_to_hit_the_leader_if_it_has_recorded_tha
 @pytest.mark.parametrize("rule", ["write during fault", "lasting overwrite", "restart from disk", "missed writes"])
 def test_a_cell_that_a_deleted_rule_has_withheld_stays_untested(rule):
     cell = only_cell({"names": [WRITES], "missed": [{"guarantee": WRITES, "faults": "crash", "reason": rule}]})
-    assert cell.state == "not tested" and cell.reason.startswith("An earlier version did not count such runs (")
+    assert (cell.state, cell.text) == ("not tested", "")
 
 
 def test_damaged_counts_do_not_keep_results_from_being_read():

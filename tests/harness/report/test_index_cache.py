@@ -38,7 +38,7 @@ def page_without_cache(runs: list[Path]) -> str:
 
 def test_unchanged_runs_are_not_read_again(runs, reads):
     first = page_of(runs)
-    assert "2 kills" in first
+    assert ">passed<" in first
     assert page_of(runs) == first
     assert sorted(reads) == runs
 

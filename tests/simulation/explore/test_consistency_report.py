@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rashomon.harness.diagnosis.cell_evidence import PHRASE_BY_ZERO
+from rashomon.harness.diagnosis.cell_evidence import ZEROS
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.history.counts import MISSED_WRITES, WRITES_DURING
 from rashomon.node.protocols import PROTOCOLS
@@ -54,8 +54,9 @@ def without_untestable(cells, spec):
     return {cell: states.get(cell, state) if state == "held" else state for cell, state in cells.items()}
 
 
-def state_of(cell):
-    has_no_write = any(PHRASE_BY_ZERO[name] in cell.thin for name in (MISSED_WRITES, WRITES_DURING))
+def state_of(guarantee, cell):
+    zeros = (zero for zero in ZEROS if zero.name in (MISSED_WRITES, WRITES_DURING))
+    has_no_write = cell.met and any(zero.limits(guarantee, cell.faults, cell.met) for zero in zeros)
     return NO_WRITE if has_no_write else cell.state
 
 
@@ -67,9 +68,8 @@ def explore_until(case, is_complete):
         spec = with_single_fault(case.spec, *focus) if focus else case.spec
         result.add(seed, explore_run(spec, seed))
         table = result.consistency_table()
-        states = (
-            {(row.guarantee, cell.faults): state_of(cell) for row in table.rows for cell in row.cells} if table else {}
-        )
+        rows = table.rows if table else ()
+        states = {(row.guarantee, cell.faults): state_of(row.guarantee, cell) for row in rows for cell in row.cells}
         if is_complete(states):
             return states
     raise AssertionError(f"incomplete after the seeds 1 to {MAX_RUNS}: {states}")

@@ -8,7 +8,7 @@ from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.checkers.result import Finding, sort_findings
 from rashomon.harness.checkers.run.conditions import LOST_WRITE, REPLICA_BEHIND, UNREADABLE_KEY, Conditions
 from rashomon.harness.checkers.run.replica_gap import ReplicaGap
-from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED, called, returned, seen, via, what, who
+from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED, returned, seen, via, what, who
 from rashomon.harness.history.events import RESPONSE, Event
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
@@ -68,7 +68,7 @@ def _resurrection_finding(updates: Sequence[ReplicaGap], recovery_seconds: float
         f"{_describe_write(write, key)} was acknowledged at {returned(write)}.",
         f"{served.replica} returned {seen(served.result)} at {returned(served)}.",
         f"{what(delete)} was acknowledged at {returned(delete)}{''.join(quoted[:1])}.",
-        f"{read.replica} returned {seen(read.result)} at {called(read)}.",
+        f"{read.replica} returned {seen(read.result)} at {returned(read)}.",
         f"After {recovery_seconds:g} s without faults, the deleted {describe_keys(keys)} still existed.",
     ]
     return _finding(RESURRECTED_KEY, lines, key, [write, served, delete, read])
@@ -86,7 +86,7 @@ def missing_update_finding(updates: Sequence[ReplicaGap], recovery_seconds: floa
         else f"{read.replica} never caught up with the other replicas.",
         f"{_describe_write(write, key)} was acknowledged at {returned(write)}.",
         *(
-            f"{shown.replica} returned {seen(_result(shown, key))} at {called(shown)}."
+            f"{shown.replica} returned {seen(_result(shown, key))} at {returned(shown)}."
             for shown in (holder, served, read)
             if shown is not None
         ),

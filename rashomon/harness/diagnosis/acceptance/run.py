@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
-from rashomon.harness.campaign.checks import checker_names
+from rashomon.harness.campaign.checks import checker_names, checkers_of_values
 from rashomon.harness.checkers.anomalies import UNACKNOWLEDGED_WRITE_LOST
 from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.harness.checkers.guarantees import (
@@ -106,7 +106,17 @@ class RunAcceptance:
         if not self._spec.accept:
             return results
         explained = explain_failed_starts(results, self._run.faults, self._history)
-        return [self._sifted(result) if result.verdict == "violation" else result for result in explained]
+        return [
+            self._sifted(result) if result.verdict == "violation" else self._qualified(result) for result in explained
+        ]
+
+    def _qualified(self, result: CheckResult) -> CheckResult:
+        """Say so if a checker has passed a history from which accepted operations were removed."""
+        names = checker_names(self._spec)
+        is_about_run = result.checker in set(names).difference(checkers_of_values(names))
+        if result.verdict != "valid" or is_about_run or not (self._accepted_misses and self._accepted_misses.matches):
+            return result
+        return replace(result, sentence=f"apart from the accepted findings, {result.sentence}")
 
     @cached_property
     def _needs(self) -> dict[int | str, list[Behavior | None]]:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import PurePath
 
+from rashomon.harness.diagnosis.cell_evidence import needs_more_work
 from rashomon.harness.diagnosis.consistency import ConsistencyTable, TableBuilder
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, kind_of_fault, planned_kinds
 from rashomon.harness.explore.real.allowances import describe_allowances, weakened_guarantees
@@ -49,18 +50,12 @@ def excluded_kinds(plan: Plan) -> dict[str, str]:
 def table_of_search(state: SearchState, subject: int, system: str) -> ConsistencyTable | None:
     """Return the table of one system, or None if none of its runs has a workload that the table describes."""
     builder = TableBuilder(system, set(state.fault_kinds.get(subject, ())), state.excluded_kinds.get(subject, {}))
-    builder.unknown_kinds = state.unknown_kinds.get(subject, ())
     allowances = state.learned.get(subject, Learned()).allowances
     builder.weakened = weakened_guarantees(allowances)
-    builder.has_avoided_failed_start = allowances.synced_setup or bool(allowances.synced_files)
-    runs = [run for run in state.runs if run.subject == subject]
-    if not any(run.guarantees for run in runs):
-        return None
-    for run in runs:
-        if run.guarantees is not None:
-            builder.add_tests(run.guarantees, PurePath(run.folder).name)
+    for run in (run for run in state.runs if run.subject == subject):
+        builder.add_tests(run.verdict, run.guarantees, PurePath(run.folder).name)
         for damage in run.doubted:
-            builder.add_doubt(damage, PurePath(run.folder).name)
+            builder.add_doubt(damage)
     for number, finding in state.distinct_findings().items():
         for sighting in finding.sightings if finding.subject == subject else ():
             builder.add_finding(f"finding {number + 1}", sighting, PurePath(finding.folder).name)
@@ -68,17 +63,20 @@ def table_of_search(state: SearchState, subject: int, system: str) -> Consistenc
         finding = earlier.finding
         for sighting in finding.sightings if earlier.is_pending and finding.subject == subject else ():
             builder.add_finding(f"earlier finding {earlier.number + 1}", sighting, PurePath(finding.folder).name)
-    table = builder.build()
-    return table and replace(table, allowed=tuple(describe_allowances(allowances)))
+    table = builder.build(state.tally(subject))
+    return table and replace(table, advice=(*describe_allowances(allowances), *table.advice))
 
 
 def may_fill_table(state: SearchState, trials: Sequence[Trial]) -> bool:
-    """Return whether one of these runs has a kind of fault under which a cell is `unknown`, `not tested` or thin."""
+    """Return whether one of these runs has a kind of fault under which a cell is empty, or has weak evidence."""
     for subject in {trial.subject for trial in trials}:
         table = table_of_search(state, subject, "")
-        open_kinds = (
-            {cell.faults for row in table.rows for cell in row.cells if cell.reason or cell.thin} if table else set()
-        )
+        open_kinds = {
+            cell.faults
+            for row in (table.rows if table else ())
+            for cell in row.cells
+            if cell.is_empty or (cell.met and needs_more_work(row.guarantee, cell.faults, cell.met))
+        }
         if any(open_kinds.intersection(trial.choice.fault_kinds) for trial in trials if trial.subject == subject):
             return True
     return False

@@ -43,7 +43,7 @@ def explore(directory, runs):
     done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=280, check=False)
     document = json.loads(done.stdout)
     (table,) = document["consistency"]
-    cells = {(row["guarantee"], cell["faults"]): cell["evidence"][0] for row in table["rows"] for cell in row["cells"]}
+    cells = {(row["guarantee"], cell["faults"]): cell for row in table["rows"] for cell in row["cells"]}
     return document, cells, " ".join(done.stderr.split())
 
 
@@ -60,16 +60,16 @@ def test_a_loss_is_listed_above_a_stale_read_and_stops_counting_after_its_fix(tm
     (number,) = [number for number, found in enumerate(document["findings"], 1) if "lost write" in found["anomalies"]]
     assert document["findings"][0]["anomalies"][0] in ("stale read", "order reversed")
     assert output.rindex(f"finding {number}: lost write") < output.rindex("finding 1: ")
-    assert "later runs" not in output
+    assert "later runs are checked" not in output
     assert output.count("The final reads of this run") == 1  # for the loss, and not for the stale read
-    (kept,) = [row["cells"] for row in document["consistency"][0]["rows"] if row["guarantee"] == "writes are kept"]
-    assert "the leader may have been spared" in kept[1]["thin"]  # only one replica has been cut off
-    assert cells["writes are kept", "pause"]["text"] == "not tested"
-    loss = cells["writes are kept", "crash"]
+    assert "store: Not linearizable: " in output and "a write was lost after a crash" in output
+    assert "spared" not in output  # the store has no leader
+    assert cells["writes are kept", "pause"]["state"] == "not tested"
+    (loss,) = cells["writes are kept", "crash"]["evidence"]
     assert loss["text"] == f"finding {number}"
     assert (tmp_path / "results/campaign" / loss["run"] / "report.html").is_file()
     markdown = Path(tmp_path, document["summary"]).read_text("utf-8")
-    assert f" | held (thin) | not tested | finding {number} |" in markdown
+    assert f" writes | finding {number} |" in markdown.replace("`", "")
 
     document, _, output = explore(tmp_path, 2)  # the runs that failed before
     assert f"data is missing, as in finding {number}" in output
@@ -80,4 +80,4 @@ def test_a_loss_is_listed_above_a_stale_read_and_stops_counting_after_its_fix(tm
     assert "settings.py has changed" in output
     assert document["earlier_findings"][0]["valid"] == 6
     assert f"Earlier finding {number} (lost write" in output and "no longer counts" in output
-    assert cells["writes are kept", "crash"]["text"] == "held"
+    assert cells["writes are kept", "crash"]["state"] == "held"

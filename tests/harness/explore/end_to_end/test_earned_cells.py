@@ -13,9 +13,9 @@ import sys
 
 import pytest
 
-from rashomon.harness.diagnosis.cell_evidence import PHRASE_BY_ZERO
+from rashomon.harness.diagnosis.cell_evidence import ZEROS
 from rashomon.harness.diagnosis.fault_kinds import USUAL_KINDS
-from rashomon.harness.history.counts import LASTING_OVERWRITES, LEADER_HITS, MISSED_WRITES, WRITES_DURING
+from rashomon.harness.history.counts import LASTING_OVERWRITES, LEADER_HITS, MISSED_WRITES, WRITES_DURING, Counts
 from tests.support import opening_search
 from tests.support.flawed_designs import Design, generate
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES
@@ -45,7 +45,9 @@ def assert_all_held(cells, reads="held"):
     expected = {WRITES: "held", DELETES: "held", RECOVERY: "held", READS: reads}
     usual = {(guarantee, kind): state for guarantee, state in expected.items() for kind in USUAL_KINDS}
     assert {cell: cells[cell]["state"] for cell in usual} == usual
-    assert not [(cell, zero) for cell in usual for zero in FILLED if PHRASE_BY_ZERO[zero] in cells[cell]["thin"]]
+    zeros = [zero for zero in ZEROS if zero.name in FILLED]
+    met_by_cell = {cell: Counts(**cells[cell]["met"] or {}) for cell in usual}
+    assert not [(cell, zero.name) for cell, met in met_by_cell.items() for zero in zeros if zero.limits(*cell, met)]
 
 
 @pytest.mark.parametrize("seed", range(STORES))
@@ -57,7 +59,7 @@ def test_a_broken_guarantee_is_never_held(tmp_path, seed):
     cell = search(tmp_path, "store.yaml", seed, recovery_seconds=4)[flaw.guarantee, flaw.kind]
     print(f"{flaw.guarantee} under {flaw.kind}: {cell['state']}")
     assert cell["state"] in ("violated", "missing", "unknown", "not tested")
-    assert cell["reason"] or cell["state"] in ("violated", "missing")
+    assert bool(cell["evidence"]) == (cell["state"] in ("violated", "missing"))
 
 
 @pytest.mark.parametrize(
