@@ -27,7 +27,6 @@ from rashomon.harness.diagnosis.acceptance.disruptions import Disruption, find_d
 from rashomon.harness.diagnosis.acceptance.entries import (
     FAILED_START,
     ISOLATION,
-    STALE,
     UNACKNOWLEDGED,
     accepting_entry,
     add_up,
@@ -126,12 +125,11 @@ class RunAcceptance:
         return [need for operation in finding.operations for need in self._needs.get(operation.get("index", -1), ())]
 
     def _misses_only_unacknowledged_writes(self, finding: Finding) -> bool:
-        """Return False in a run that has also lost acknowledged writes, since the finding is then part of that loss."""
+        """Return False if acknowledged writes were missed too, since the finding is then part of that loss or delay."""
         if not any(operation.get("type") == "info" for operation in finding.operations):
             return False
-        own = self._needs_of(finding)
-        losses = (need for needs in self._needs.values() for need in needs if not need or need.kind != STALE)
-        return bool(own) and all(need and UNACKNOWLEDGED in need.parts for need in (*own, *losses))
+        all_needs = (need for needs in self._needs.values() for need in needs)
+        return bool(self._needs_of(finding)) and all(need and UNACKNOWLEDGED in need.parts for need in all_needs)
 
     def _with_unacknowledged_losses(self, result: CheckResult) -> CheckResult:
         findings = [
