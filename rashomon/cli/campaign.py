@@ -11,8 +11,8 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
-from rashomon.cli.case import print_network, run_case
-from rashomon.cli.check_client import PrintedClientCheck, check_new_clients
+from rashomon.cli.case import print_network, print_title, run_case
+from rashomon.cli.check_client import PrintedClientCheck
 from rashomon.cli.options import is_verbose
 from rashomon.cli.output.ci import (
     CLIENT_CHECK_BLOCKED,
@@ -26,6 +26,7 @@ from rashomon.cli.output.consistency import print_consistency
 from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.story import has_few_scenarios
 from rashomon.cli.output.terminal import abbreviate_case, console, plain_table, print_plain
+from rashomon.cli.output.verdict import print_verdict
 from rashomon.harness.campaign.case_names import without_shared_parts
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.expectation import anomalies_of
@@ -40,8 +41,9 @@ from rashomon.harness.report.index import consistency_of
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.summary import failover_time
 from rashomon.harness.run_result import FaultCounts, RunResult, describe_disqualification
-from rashomon.harness.runs.campaign import CampaignRunner
+from rashomon.harness.runs.campaign import CHECK_CASE, CampaignRunner
 from rashomon.harness.runs.campaign_junit import record_without_run
+from rashomon.harness.runs.client_check import CheckViolation
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated_steps import Simulate
 from rashomon.harness.sources import short_name, source_of
@@ -73,16 +75,18 @@ def run_campaign(
     out, fields, campaign = out or console(), {} if fields is None else fields, cases[0].campaign
     title, directory = f"rashomon run {campaign}", campaign_directory(results, campaign)
     simulate = None if executor is None else _simulate_ahead(executor, cases)
-    code, client_bugs = check_new_clients(out, cases, results, interrupt)
-    failed_clients = [*map(short_name, client_bugs)]
-    if code:
+    checked = PrintedClientCheck(out, results, interrupt).check_new(cases)
+    failed_clients = [*map(short_name, checked.bug_by_system)]
+    if checked.blocking and (code := checked.blocking.exit_code):
         record_without_run(cases, results, CLIENT_CHECK_BLOCKED)
         fields.update(run_fields([]), campaign=campaign, failed_clients=failed_clients)
         publish_blocked(title, code, directory, fields)
         return code
     whole_stories = has_few_scenarios(cases) if stories is None else stories
     runner = _PrintedRunner(out, cases, results, interrupt, simulate, whole_stories)
-    runner.stops_at_unexpected, runner.client_bugs = stops_at_unexpected, client_bugs
+    runner.stops_at_unexpected = stops_at_unexpected
+    runner.client_bugs = checked.bug_by_system
+    runner.check_violations = checked.violations
     runs = runner.runs
     try:
         runner.run()
@@ -126,7 +130,9 @@ def _describe_acceptance(cases: Sequence[RunSpec], runs: Sequence[RunResult]) ->
     accepted = [damage for run in runs for damage in run.accepted]
     lines = [*summarize_accepted(accepted), *describe_unmatched(entries, accepted)]
     failed = [run for run in runs if not run.as_expected and (entries or source_of(run.system.name).copied_file)]
-    if line := narrowest_entries(behavior for run in failed for behavior in run.behaviors):
+    # An entry is offered only if it accepts the worst finding of its run.
+    acceptable = (run for run in failed if run.guarantees and any(item.behaviors for item in run.guarantees.damage[:1]))
+    if line := narrowest_entries(behavior for run in acceptable for behavior in run.behaviors):
         lines += [
             "If this behavior is known, add its entry to the description or the campaign, with your reason:",
             line,
@@ -182,6 +188,10 @@ class _PrintedRunner(CampaignRunner):
             proved = _proof_seconds(decisive)
             remark = f"; the proof was complete after {proved:.1f} s" if proved else ""
         self._out.print(f"    {tried} of {total} seeds tried{remark}")
+
+    def show_check_violation(self, violation: CheckViolation) -> None:
+        print_title(self._out, CHECK_CASE, violation.case)
+        print_verdict(self._out, violation.result, verbose=is_verbose())
 
     def show_early_stop(self, not_started: int) -> None:
         self._out.print(f"Skipping the remaining {counted(not_started, 'run')}.", style="dim")

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.diagnosis import Behavior
 from rashomon.harness.diagnosis.acceptance.disruptions import Disruption
-from rashomon.harness.diagnosis.acceptance.entries import LOST_AFTER, STALE, UNACKNOWLEDGED, accepting_entry
+from rashomon.harness.diagnosis.acceptance.entries import LOST_AFTER, STALE, TAKEOVER, UNACKNOWLEDGED, accepting_entry
 from rashomon.harness.diagnosis.acceptance.misses import (
     CellChange,
     CellSighting,
@@ -318,6 +318,11 @@ class Revision:
                     needs[seen.operation.index] += (loss.behavior for loss in self._losses(change)[:1])
         return needs
 
+    @cached_property
+    def _has_temporary_miss(self) -> bool:
+        misses = self._unmatched.items()
+        return any(change.last_seen > seen.operation.began for seen, missed in misses for change in missed)
+
     def _best_explanation(
         self, seen: CellSighting, change: CellChange, is_gone: bool, lossy: set[str]
     ) -> Behavior | None:
@@ -328,9 +333,11 @@ class Revision:
             return lateness
         for behavior, event in self._losses(change):
             # write 1   (crash)   read -> null   write 2      the replica may only have been slow to replay its journal
+            # write 1   (takeover)   read -> null   write 2   a loss, unless the run shows that missed writes come back
             is_keeper = operation.replica in event.keepers
             has_lost_others = event.name in lossy and (is_keeper or behavior.seconds <= self._horizon)
-            is_likely = not lateness or has_lost_others or (is_keeper and UNACKNOWLEDGED in behavior.parts)
+            may_be_gone = is_keeper and (event.name == TAKEOVER or UNACKNOWLEDGED in behavior.parts)
+            is_likely = not lateness or has_lost_others or (may_be_gone and not self._has_temporary_miss)
             if is_likely and event.may_precede(operation):
                 return None if accepting_entry(self._entries, behavior) else behavior
         return lateness
