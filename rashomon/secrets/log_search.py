@@ -75,7 +75,9 @@ class LogSearch:
     def lines_with_known_secrets(self, block: bytes) -> set[int]:
         """Return the lines that may have a known secret, or that their `shape` cannot stand for."""
         lines = _lines_matching(self._values, block) | _line_starts(block, self._tokens(block))
-        return lines | _lines_matching(_DEPENDS_ON_DIGITS, block.lower()) if self._ordinary_words else lines
+        if self._ordinary_words and (scripts := _lines_matching(_DEPENDS_ON_DIGITS, block.lower())):
+            lines |= scripts & _lines_matching(self._ordinary_words, block)
+        return lines
 
     def lines_with_places(self, block: bytes) -> set[int]:
         """Return the lines that may have the place of a secret. Such a line has none if its `shape` has none."""
@@ -126,10 +128,13 @@ def _line_starts(block: bytes, positions: Iterable[int]) -> set[int]:
 
 
 def _unless_name(word: bytes) -> bytes:
-    """Return a pattern for a password such as `postgres`, except where it is a name, as in ` postgres@postgres`."""
+    """Return a pattern for a password such as `postgres`, except where it is a name, as in ` postgres@postgres`.
+
+    After `user=`, the word can still be a password if the line is a script that goes on to use `$user`.
+    """
     word = re.escape(word)
     after_key = b"".join(b"(?<!%b%b)" % (key, word) for key in _NAME_KEYS)
-    return rb"%b(?![A-Za-z])(?<!@%b)(?!(?<= %b)@)(?:%b|(?=.*\$))" % (word, word, word, after_key)
+    return rb"%b(?![A-Za-z])(?<!@%b)(?!(?<= %b)@)(?:%b|(?=.*\$\{?(?:user|db)))" % (word, word, word, after_key)
 
 
 @lru_cache(maxsize=4096)

@@ -147,7 +147,7 @@ def test_a_copy_hides_what_the_redaction_of_each_line_hides(tmp_path, monkeypatc
         "12:00:00.123 INFO [worker-3] applied entry 48213 of request {}",
         '{{"level": "info", "key": "{0}", "user": "app@n1", "author": "ann", "auth": true, "partition_key": "{0}"}}',
         "UTC [812] postgres@postgres LOG:  statement: UPDATE t SET v = '{}' -- auth ok",
-        "user=postgres,db=postgres LOG:  statement: INSERT INTO books (id, author) VALUES ('{}', 'ann')",
+        "user=postgres,db=postgres LOG:  statement: INSERT INTO books (id, author) VALUES ('{}', $1)",
         '"GET /kv/k1?key=k1&id={} HTTP/1.1" 200 "http://n1:8000/"',
         "[main:QuorumPeer@1234] request {} has the lock, token=17",
         "[postgres] password authentication failed for request 17",
