@@ -67,8 +67,8 @@ class SystemAnalysis:
         cells = self.table.cells if self.table else []
         if any(cell.faults == POWER_LOSS and cell.state != "not tested" for cell in cells):
             yield (
-                "A power loss was simulated by discarding what the replica had written and not synced. Creating, renaming "
-                "and removing a file counted as durable at once, so a missing sync of a directory cannot be detected. "
+                "A power loss was simulated by discarding what the replica had written and not synced, and by undoing "
+                "the creations, renames and deletes that ext4 would lose. Other file systems can lose more of those. "
                 "Only an append was ever left partly written, never an overwrite or a write to preallocated space. "
                 "Linux usually writes data back after about 30 seconds, so a finding may need a power loss before that."
             )

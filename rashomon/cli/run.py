@@ -158,9 +158,14 @@ def _rerun_command(campaign: Path, overrides: Overrides, result: RunResult) -> s
 
 
 def _has_real_finding(cases: Sequence[RunSpec], fields: JsonFields) -> bool:
-    """Return whether a campaign of system descriptions ran in real time, and had a violation that it did not expect."""
+    """Return whether a campaign of system descriptions ran in real time, and had a violation that it did not expect.
+
+    A finding does not count if its power loss left a state that a search in virtual time does not try.
+    """
     is_real = all(source_of(case.system.name).copied_file and not case.cluster_kind.is_simulated for case in cases)
-    return is_real and any(run["verdict"] == "violation" and not run["as_expected"] for run in fields["runs"])
+    failed = (run for run in fields["runs"] if run["verdict"] == "violation" and not run["as_expected"])
+    crashes = (finding.get("crash") for run in failed for check in run["checks"] for finding in check["findings"])
+    return is_real and not all(crash and crash["states"] for crash in crashes)
 
 
 def _suggest_more_tries(out: Console, cases: Sequence[RunSpec], runs: Sequence[JsonFields]) -> None:

@@ -15,7 +15,7 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.membership import rejoin
 from rashomon.faults.parallel import in_parallel
-from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites, StateChoice
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites, StateChoice
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.real_disks import EVENT_FIELDS, real_disks_of
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
@@ -182,44 +182,33 @@ class Kill(ProcessFault):
             lost = in_parallel(context.cluster.lose_unsynced, injection.targets)
             injection.details["lost_bytes"] = dict(zip(injection.targets, lost, strict=True))
             if disks:
-                injection.details["lost_files"] = {name: disks.lost_bytes_by_file(name) for name in injection.targets}
-                injection.details["setup_files"] = {name: disks.setup_files(name) for name in injection.targets}
-                injection.details["partial_files"] = {name: disks.partial_files(name) for name in injection.targets}
-                injection.details["direct_files"] = {name: disks.direct_files(name) for name in injection.targets}
+                injection.details["lost_files"] = [row for name in injection.targets for row in disks.lost_files(name)]
         if disks:
             injection.details[EVENT_FIELDS] = disks.describe_crash(injection.targets, written, self.options.power)
         yield from ()
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         evidence = self._measure(context, injection, "down", silent=False).evidence("{} replicas are down")
-        files = injection.details.get("lost_files", {})
+        rows = injection.details.get("lost_files", [])
         lost = [
-            f"; {replica} lost {count} bytes that were not synced{_list_files(files.get(replica, {}))}"
+            f"; {replica} lost {count} bytes that were not synced{_list_files(rows, replica)}"
             for replica, count in injection.details.get("lost_bytes", {}).items()
             if count is not None
         ]
-        rows = [
-            {"replica": replica, "file": file, "lost_bytes": count}
-            for replica, bytes_by_file in files.items()
-            for file, count in bytes_by_file.items()
+        left = [
+            f"; {row['replica']} has {PartialFile(row['left'], row['start'], row['end']).describe(row['file'])}"
+            for row in rows
+            if "left" in row
         ]
-        left = []
-        for row in rows:
-            if row["file"] in injection.details["setup_files"][row["replica"]]:
-                row["is_from_setup"] = True
-            if row["file"] in injection.details["direct_files"][row["replica"]]:
-                row["is_direct"] = True
-            if part := injection.details["partial_files"][row["replica"]].get(row["file"]):
-                row.update(left=part.state, start=part.start, end=part.end)
-                if part.is_replacement:
-                    row["is_replacement"] = True
-                left.append(f"; {row['replica']} has {part.describe(row['file'])}")
+        left += [f"; {row['replica']} lost the {row['entry']}" for row in rows if "entry" in row]
         lost += left[:_MAX_FILES_LISTED]
         return replace(evidence, detail=evidence.detail + "".join(lost), measurements=[*evidence.measurements, *rows])
 
 
-def _list_files(bytes_by_file: dict[str, int]) -> str:
+def _list_files(rows: list[dict[str, Any]], replica: str) -> str:
     """List the files that lost the most bytes, as in ` (36 in node-id, 24 in journal)`. Empty if there are none."""
+    changed = (row for row in rows if row["replica"] == replica and (row["lost_bytes"] or "entry" not in row))
+    bytes_by_file = {row["file"]: row["lost_bytes"] for row in changed}
     names = sorted(bytes_by_file, key=lambda name: (-bytes_by_file[name], name))
     listed = ", ".join(f"{bytes_by_file[name]} in {name}" for name in names[:_MAX_FILES_LISTED])
     more = f", and {len(names) - _MAX_FILES_LISTED} more in the report" if len(names) > _MAX_FILES_LISTED else ""

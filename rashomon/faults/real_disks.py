@@ -6,10 +6,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, Protocol
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 
 from rashomon.faults.cluster import HEALTHY_DISK, Cluster, DiskState
-from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
 
 if TYPE_CHECKING:  # containers import this module too, and have only the standard library
     from rashomon.faults.fault import RunContext
@@ -54,6 +54,20 @@ class DamagedFile:
     flipped_offsets: list[int]
 
 
+class UndoneEntry(NamedTuple):
+    """A change of a directory entry that a power loss has undone."""
+
+    kind: str
+    """`creation`, `rename`, `exchange` or `delete`."""
+    source: str = ""
+    """The other name of a rename or an exchange."""
+
+    def describe(self, name: str) -> str:
+        """Return a phrase such as `rename of data.tmp to data`."""
+        link = "and" if self.kind == "exchange" else "to"
+        return f"{self.kind} of {self.source} {link} {name}" if self.source else f"{self.kind} of {name}"
+
+
 class RealDisks(Protocol):
     """Measures and damages the disks of a cluster's replicas. Methods raise `ClusterError` on failure."""
 
@@ -63,17 +77,11 @@ class RealDisks(Protocol):
     def has_errors_since_start(self, replica: str) -> bool:
         """Return whether a write or a sync of the replica has failed because of a fault since the replica last started."""
 
-    def lost_bytes_by_file(self, replica: str) -> dict[str, int]:
-        """Return the files that the replica's last power loss rolled back. Empty for a built-in replica."""
+    def lost_files(self, replica: str) -> list[dict[str, Any]]:
+        """Return a measurement for each file that the replica's last power loss rolled back. Empty for a built-in replica.
 
-    def setup_files(self, replica: str) -> list[str]:
-        """Return those of these files that had not changed since before the first request."""
-
-    def partial_files(self, replica: str) -> dict[str, PartialFile]:
-        """Return those of these files that it left partly written."""
-
-    def direct_files(self, replica: str) -> list[str]:
-        """Return those of these files that lost direct writes."""
+        The keys are `replica`, `file` and `lost_bytes`. `history/faults.py` reads these, and the optional keys.
+        """
 
     def begin_crash(
         self,

@@ -32,9 +32,23 @@ class LoggedFile(NamedTuple):
     has_unseen_mapping: bool
     """Whether it was changed through a mapping that had been read-only."""
     is_direct: bool
-    has_unsynced_rename: bool
     size_at_replacement: int
-    writes: int
-    output_writes: int
-    syncs: int
+    calls: Sequence[int]
+    """The numbers of writes, of those that went to a standard stream, and of syncs."""
     changes: UnsyncedChanges | None
+
+
+class EntryChange(NamedTuple):
+    """A call that changes a directory entry, and has not been committed."""
+
+    kind: str
+    """`creation`, `rename`, `exchange` or `delete`."""
+    root: str
+    """A link to the replica's root directory."""
+    paths: Sequence[str]
+    """The paths by which the replica knows the entries. A rename has its source first."""
+    moved_inode: int
+    """For a rename or an exchange, the inode number of the source."""
+    removed: str
+    """A link to the file that is deleted or replaced, or an empty string."""
+    changed_at: float

@@ -55,10 +55,7 @@ class RecordingCluster(FakeCluster):
         if run.cluster_kind.has_local_processes:
             self.real_disks = SimpleNamespace(
                 calls=lambda replica: DiskCalls(),
-                lost_bytes_by_file=lambda replica: {},
-                setup_files=lambda replica: [],
-                partial_files=lambda replica: {},
-                direct_files=lambda replica: [],
+                lost_files=lambda replica: [],
                 begin_crash=self._recorder("crash"),
                 describe_crash=lambda replicas, tracers, loses_power: {},
                 damage=self._recorder("damage", DamagedFile("file", 1, 0, [])),

@@ -10,6 +10,7 @@ nor killed with them. In a Compose project, each intercepted service has its own
 | disks         | chooses the writes and syncs that reach the server, and fails or delays them |
 | undo_log      | follows the changes and syncs of a replica's files, for power loss and `sync-fails` |
 | undo_file     | keeps the durable content of one file |
+| entry_log     | follows the creations, renames and deletes that no sync has covered |
 | points        | counts a replica's crash points, and holds it at one of them |
 | point_names   | names the crash point of a call |
 | files         | finds the file that a call changes |

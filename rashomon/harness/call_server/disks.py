@@ -85,6 +85,8 @@ class InterceptedDisk(FileLocation):
                 self._finish_sync(call)
 
     def _finish_sync(self, call: SuspendedCall) -> None:
+        if not call.is_pending():  # a signal has withdrawn the call, so the program would not see its result
+            return
         if self.sync_fails:
             self.counts["failed_syncs"] += 1
             call.listener.observe(call, True)

@@ -48,7 +48,7 @@ class _PathCall(NamedTuple):
     """Whether the call changes the target of a symbolic link, and not the link."""
 
 
-_PATH_CALLS: dict[int, _PathCall] = {
+PATH_CALLS: dict[int, _PathCall] = {
     Syscall.OPEN: _PathCall("open", [0]),
     Syscall.CREAT: _PathCall("open", [0]),
     Syscall.OPENAT: _PathCall("open", [1], True),
@@ -79,7 +79,7 @@ _VERB_BY_DESCRIPTOR_CALL: dict[int, str] = {
 }
 
 TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
-    **dict.fromkeys((*_PATH_CALLS, Syscall.FTRUNCATE, Syscall.FALLOCATE, Syscall.SYNC_FILE_RANGE), ()),
+    **dict.fromkeys((*PATH_CALLS, Syscall.FTRUNCATE, Syscall.FALLOCATE, Syscall.SYNC_FILE_RANGE), ()),
     **dict.fromkeys((Syscall.FSETXATTR, Syscall.FREMOVEXATTR), ()),
     Syscall.OPEN: [ArgumentTest(1, 0, os.O_CREAT | os.O_TRUNC, is_equal=False)],
     Syscall.OPENAT: [ArgumentTest(2, 0, os.O_CREAT | os.O_TRUNC, is_equal=False)],
@@ -132,7 +132,7 @@ class FileLocation:
         if verb := _VERB_BY_DESCRIPTOR_CALL.get(call.number):
             name = self.file_of(call)
             return FileCall("truncate" if punches_hole(call) else verb, [name]) if name else None
-        if call.number in _PATH_CALLS:
+        if call.number in PATH_CALLS:
             with suppress(OSError, BadAddress):
                 return self._change_by_path(call)
         return None
@@ -149,7 +149,7 @@ class FileLocation:
             return None
 
     def _change_by_path(self, call: SuspendedCall) -> FileCall | None:
-        verb = _PATH_CALLS[call.number].verb
+        verb = PATH_CALLS[call.number].verb
         paths, flags = paths_of(call)
         exists = os.path.lexists(paths[0])
         if verb == "open":
@@ -158,19 +158,20 @@ class FileLocation:
             verb = "truncate" if exists and not flags & os.O_EXCL else "create"
         if exists == (verb == "create"):  # the call will fail
             return None
-        names = [self._name_of_entry(call.tid, path) for path in paths]
+        names = [self.locate_entry(call.tid, path)[0] for path in paths]
         may_create = bool(flags & os.O_CREAT)
         return FileCall(verb, [name or "elsewhere" for name in names], may_create) if any(names) else None
 
-    def _name_of_entry(self, tid: int, path: Path) -> str | None:
-        """Return the name of a directory entry that may not exist yet."""
+    def locate_entry(self, tid: int, path: Path) -> tuple[str | None, Path]:
+        """Return the name of a directory entry that may not exist yet, and its path as the replica sees it."""
         parent = os.open(path.parent, os.O_PATH)
         try:
-            directory = self.name_of_link(tid, f"/proc/self/fd/{parent}")
+            directory = self.name_of_link(tid, link := f"/proc/self/fd/{parent}")
+            shown = Path(os.readlink(link), path.name)
         finally:
             os.close(parent)
         name = directory and str(Path(directory, path.name))
-        return None if name in self.spared else name
+        return None if name in self.spared else name, shown
 
     def name_of_link(self, tid: int, link: str) -> str | None:
         """Return the name of the replica's file to which a link in /proc leads, or None for any other file."""
@@ -324,7 +325,7 @@ def _relative_path(path: str, directory: str) -> str:
 
 def paths_of(call: SuspendedCall) -> tuple[list[Path], int]:
     """Return the paths that a call changes, and its flags if it opens a file."""
-    verb, positions, has_directories, follows_link = _PATH_CALLS[call.number]
+    verb, positions, has_directories, follows_link = PATH_CALLS[call.number]
     flags = 0
     if verb == "open":
         flags = _open_flags(call, positions[0] + 1)

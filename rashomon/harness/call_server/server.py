@@ -10,7 +10,7 @@
 | `refusal` | `replica` | the seconds since its current processes were last denied asynchronous I/O, or null |
 | `track`   | `replica`, and the `location` of the files that its undo log covers from now on | null |
 | `sync`    | `replica`, all of whose files count as synced | null |
-| `take`    | `replica`, and `since` when its calls count | an error that may have hidden a sync, and each `LoggedFile` |
+| `take`    | `replica`, and `since` when its calls count | see `UndoLog.take` |
 | `clear`   | `replica`, whose undo log is emptied | null |
 | `watch`   | `replica`, whose crash points are counted from now on | null |
 | `release` | `replica` | null |
@@ -42,6 +42,7 @@ from rashomon.harness.call_server.machine_code import ClockKind
 from rashomon.harness.call_server.notifications import RESTART, RESTART_OR_FAIL, FilterListener, SuspendedCall
 from rashomon.harness.call_server.points import PointWatch
 from rashomon.harness.call_server.replica import ReplicaOffsets
+from rashomon.harness.call_server.undo_file import identity_of
 from rashomon.harness.call_server.waits import POLL_SECONDS, HeldSleep, finish_due
 from rashomon.harness.linux.seccomp import build_notifying_filter
 
@@ -237,7 +238,7 @@ class CallServer:
             case {"request": "sync", "path": path}:
                 log.sync_path(path)
             case {"request": "take", "since": since}:
-                return log.failure, log.take(since)
+                return log.take(since)
             case {"request": "clear"}:
                 log.clear()
         return None
@@ -249,7 +250,7 @@ class CallServer:
             listener.observe = lambda call, has_failed: log.observe(call, bool(script), has_failed)
             if not script:
                 with suppress(OSError):  # the process has ended
-                    log.output = undo_log.identity_of(Path(f"/proc/{pid}/fd/1").stat())
+                    log.output = identity_of(Path(f"/proc/{pid}/fd/1").stat())
         return listener
 
     def _respond(self, response: Any) -> None:

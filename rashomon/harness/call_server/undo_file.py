@@ -22,6 +22,8 @@ from rashomon.harness.logged_files import UnsyncedChanges
 _MAX_CALL_DELAY_NS = SECOND
 """How long after the server the kernel is assumed to execute a call, at most."""
 
+Identity = tuple[int, int]
+
 
 class _UnfinishedCall(NamedTuple):
     number: int
@@ -49,6 +51,17 @@ class UndoFile:
     @property
     def size(self) -> int:
         return os.fstat(self.descriptor).st_size
+
+    @property
+    def is_synced(self) -> bool:
+        return self._durable is None and not self._unfinished_by_thread
+
+    def has_only_overwrites(self) -> bool:
+        """Return whether the unsynced writes need no new blocks. A page of zeros may have been a hole or preallocated."""
+        if self._durable is None or self.is_mapped or self.size != os.fstat(self._durable).st_size:
+            return False
+        pages = [page for written in self._written for page in range(*_whole_pages(*written), mmap.PAGESIZE)]
+        return bool(pages) and all(any(os.pread(self._durable, mmap.PAGESIZE, page)) for page in pages)
 
     # Changes
 
@@ -139,7 +152,7 @@ class UndoFile:
         Returns whether the file was changed in a way that the server does not see. It then counts as synced.
         """
         for tid, unfinished in list(self._unfinished_by_thread.items()):
-            if caller in (tid, None) or _has_left_call(tid, unfinished.number):
+            if caller in (tid, None) or has_left_call(tid, unfinished.number):
                 del self._unfinished_by_thread[tid]
                 if unfinished.is_resize:
                     self._least_size = min(self._least_size, self.size)
@@ -166,6 +179,10 @@ class UndoFile:
             os.close(self._durable)
 
 
+def identity_of(status: os.stat_result) -> Identity:
+    return status.st_dev, status.st_ino
+
+
 def path_of(descriptor: int) -> str:
     """Return a path by which the harness too can open one of the server's files."""
     return f"/proc/{os.getpid()}/fd/{descriptor}"
@@ -175,7 +192,7 @@ def _whole_pages(start: int, end: int) -> tuple[int, int]:
     return start - start % mmap.PAGESIZE, min(END, end + -end % mmap.PAGESIZE)
 
 
-def _has_left_call(tid: int, number: int) -> bool:
+def has_left_call(tid: int, number: int) -> bool:
     try:
         current = Path(f"/proc/{tid}/syscall").read_bytes().split()[0]
     except (FileNotFoundError, ProcessLookupError):

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-import math
 import mmap
 import os
 import stat
 import time
-from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from rashomon.harness.byte_ranges import END
 from rashomon.harness.call_server import files
+from rashomon.harness.call_server.entry_log import EntryLog
 from rashomon.harness.call_server.files import FileLocation
 from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.call_server.process import process_id
-from rashomon.harness.call_server.undo_file import UndoFile, path_of
+from rashomon.harness.call_server.undo_file import Identity, UndoFile, identity_of, path_of
 from rashomon.harness.linux.native import Syscall
 from rashomon.harness.linux.seccomp import ArgumentTest
 from rashomon.harness.linux.tracing import BadAddress
@@ -26,26 +26,22 @@ from rashomon.harness.logged_files import LoggedFile
 
 _MAP_SHARED, _MAP_ANONYMOUS = 0x1, 0x20
 _KEEP_SIZE, _ZEROES_RANGE, _MOVES_REST = 0x1, 0x12, 0x28  # modes of fallocate(2)
-_RENAMES = (Syscall.RENAME, Syscall.RENAMEAT, Syscall.RENAMEAT2)
+_ENTRY_CALLS = {number for number, call in files.PATH_CALLS.items() if call.verb not in ("truncate", "write")}
 _TRUNCATIONS_BY_PATH = (Syscall.TRUNCATE, Syscall.OPEN, Syscall.OPENAT, Syscall.OPENAT2, Syscall.CREAT)
-_SYNC_DELAY_SECONDS = 0.5
-"""A rename that is younger than this at the replica's last call may have been about to be synced."""
+_RECENT_FILES = 32
+"""The number of most recently changed files that stay open although they are synced."""
 _PRUNE_SECONDS = 1.0
 _MAPPING_SECONDS = 1.0
 """How long a mapping is assumed to exist after it was last seen. The call that creates it may not have ended before."""
 
 TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
     **dict.fromkeys((Syscall.SYNC, Syscall.IO_SETUP, Syscall.FTRUNCATE, Syscall.FALLOCATE), ()),
-    **dict.fromkeys((*_RENAMES, *_TRUNCATIONS_BY_PATH), ()),
-    Syscall.OPEN: [ArgumentTest(1, os.O_TRUNC, os.O_TRUNC)],
-    Syscall.OPENAT: [ArgumentTest(2, os.O_TRUNC, os.O_TRUNC)],
+    **{number: files.TESTS_BY_CALL[number] for number in (*_ENTRY_CALLS, Syscall.TRUNCATE)},
     Syscall.MMAP: [ArgumentTest(3, _MAP_SHARED, _MAP_SHARED | _MAP_ANONYMOUS)],
 }
 """The calls that the undo log needs in addition to those of disk faults. `mprotect` is left out, because a signal could
 fail it, and runtimes call it all the time.
 """
-
-Identity = tuple[int, int]
 
 
 @dataclass(eq=False)
@@ -58,6 +54,9 @@ class _Entry:
     """Whether `mprotect` can make one of its mappings writable."""
     mapping_seen_at: float = 0.0
     has_unseen_mapping: bool = False
+    has_new_blocks: bool = False
+    """Whether a call other than an ordinary write has changed the file since its last sync."""
+    changed_at: float = 0.0
     size_at_replacement: int = 0
     """The size with which the file was last renamed over another file."""
     untold: set[tuple[int, int]] = field(default_factory=set)
@@ -68,6 +67,25 @@ class _Entry:
 
     def catch_up(self, caller: int | None) -> None:
         self.has_unseen_mapping |= self.file.catch_up(caller) and self.may_be_mapped
+
+    @property
+    def is_synced(self) -> bool:
+        if self.is_tracked:
+            return self.file.is_synced and not self.may_be_mapped
+        return self.write_times[-1:] <= self.sync_times[-1:] and not self.may_be_mapped
+
+    def take_calls_of(self, earlier: _Entry) -> None:
+        """Continue the history of an entry that is no longer in use."""
+        earlier.write_times += self.write_times
+        earlier.output_times += self.output_times
+        earlier.sync_times += self.sync_times
+        self.write_times, earlier.write_times = earlier.write_times, []
+        self.output_times, earlier.output_times = earlier.output_times, []
+        self.sync_times, earlier.sync_times = earlier.sync_times, []
+
+    def count_calls(self, since: float) -> list[int]:
+        kinds = self.write_times, self.output_times, self.sync_times
+        return [sum(moment >= since for moment in times) for times in kinds]
 
 
 class UndoLog:
@@ -81,13 +99,16 @@ class UndoLog:
         """An error that may have hidden a sync."""
         self._processes = processes
         self._entries: dict[Identity, _Entry] = {}
+        self._closed: dict[Identity, _Entry] = {}
+        """The synced files whose descriptors have been closed. Only their calls are still of interest."""
         self._taken: list[_Entry] = []
         self._direct: set[_Entry] = set()
         """The files whose direct writes wait in the disk's cache, which a sync of any file flushes."""
-        self._renamed_at_by_directory: defaultdict[Identity, dict[_Entry, float]] = defaultdict(dict)
-        self._namespaces: dict[int, int] = {}
-        """Descriptors of the replica's mount namespaces. The paths of its files would be lost with them."""
+        self._entry_log = EntryLog()
+        self._namespaces: dict[int, tuple[int, int]] = {}
+        """Descriptors of the replica's mount namespaces and their roots. The paths of its files would be lost with them."""
         self._last_call_at = self._pruned_at = 0.0
+        self._open_after_pruning = 0
 
     def observe(self, call: SuspendedCall, is_script: bool, has_failed: bool) -> None:
         """Handle a call that the kernel is about to execute, or a sync that `has_failed`. What a script does is durable."""
@@ -100,10 +121,11 @@ class UndoLog:
                     self.clear()
             elif call.number in (*files.SYNCS, Syscall.SYNC):
                 self._sync(call)
-            elif call.number in _RENAMES:
-                self._rename(call)
-            elif entry := self._changed_entry(call, may_be_new=not is_script):
-                self._change(call, entry, is_script)
+            else:
+                if call.number in _ENTRY_CALLS:
+                    self._change_entries(call, is_script)
+                if entry := self._changed_entry(call, may_be_new=not is_script):
+                    self._change(call, entry, is_script)
         except (FileNotFoundError, ProcessLookupError, BadAddress):
             pass  # the call will fail, or its thread has been killed
         except OSError as error:
@@ -126,9 +148,8 @@ class UndoLog:
         is_tracked = bool(self.location.name_of_link(tid, link))
         if not is_tracked and (not status.st_nlink or os.readlink(link).startswith(("/proc/", "/sys/"))):
             return None
-        self._prune()
-        if (namespace := os.stat(f"/proc/{tid}/ns/mnt").st_ino) not in self._namespaces:
-            self._namespaces[namespace] = os.open(f"/proc/{tid}/ns/mnt", os.O_RDONLY)
+        self._prune(tid)
+        self._hold_root(tid)
         try:
             file = UndoFile(os.open(link, os.O_RDONLY | os.O_NONBLOCK))
         except (PermissionError, BlockingIOError):  # the file is write-only, or has a lease
@@ -137,7 +158,15 @@ class UndoLog:
             file.close()
             return None
         entry = self._entries[identity_of(status)] = _Entry(file, is_tracked)
+        if closed := self._closed.pop(identity_of(status), None):
+            entry.take_calls_of(closed)
         return entry
+
+    def _hold_root(self, tid: int) -> str:
+        """Return a link to a thread's root directory, through which its mounts can be reached after it has ended."""
+        if (namespace := os.stat(link := f"/proc/{tid}/ns/mnt").st_ino) not in self._namespaces:
+            self._namespaces[namespace] = os.open(link, os.O_RDONLY), os.open(f"/proc/{tid}/root", os.O_PATH)
+        return path_of(self._namespaces[namespace][1])
 
     def _changed_entry(self, call: SuspendedCall, may_be_new: bool) -> _Entry | None:
         if call.number in _TRUNCATIONS_BY_PATH:
@@ -167,20 +196,30 @@ class UndoLog:
         finally:
             os.close(handle)
 
-    def _prune(self) -> None:
-        """Release the space of the files that have been deleted."""
-        if self._last_call_at < self._pruned_at + _PRUNE_SECONDS:
+    def _prune(self, caller: int) -> None:
+        """Close the files that have been deleted for good, and the synced files that have not changed recently."""
+        has_grown = len(self._entries) > 2 * max(self._open_after_pruning, _RECENT_FILES)
+        if not has_grown and self._last_call_at < self._pruned_at + _PRUNE_SECONDS:
             return
-        self._pruned_at = self._last_call_at
-        for identity, entry in list(self._entries.items()):
-            if not os.fstat(entry.file.descriptor).st_nlink:
-                self._direct.discard(entry)
-                self._entries.pop(identity).file.close()
+        removed = self._entry_log.removed_files()
+        for rank, (identity, entry) in enumerate(sorted(self._entries.items(), key=lambda item: -item[1].changed_at)):
+            if identity in removed:
+                continue
+            if os.fstat(entry.file.descriptor).st_nlink:
+                entry.catch_up(caller)
+                if rank < _RECENT_FILES or not entry.is_synced:
+                    continue
+                self._closed[identity] = entry
+            self._direct.discard(entry)
+            self._entries.pop(identity).file.close()
+        self._pruned_at, self._open_after_pruning = self._last_call_at, len(self._entries)
 
     # Changes
 
     def _change(self, call: SuspendedCall, entry: _Entry, is_script: bool) -> None:
         file = entry.file
+        entry.changed_at = self._last_call_at
+        entry.has_new_blocks |= call.number not in files.WRITES
         if call.number == Syscall.MMAP:
             entry.may_be_mapped = True
             entry.mapping_seen_at = self._last_call_at
@@ -188,6 +227,7 @@ class UndoLog:
             if entry.is_mapped and entry.is_tracked:
                 file.map()
         elif is_script:
+            self._entry_log.commit()
             file.write_synchronously(call)
         elif call.number in (*files.WRITES, *files.COPIES):
             self._write(call, entry)
@@ -221,21 +261,41 @@ class UndoLog:
             if write.is_direct:
                 self._direct.add(entry)
 
-    def _rename(self, call: SuspendedCall) -> None:
-        with suppress(OSError):  # the call will fail
-            (source, target), _ = files.paths_of(call)
-            if not (entry := self._entries.get(identity_of(source.lstat()))):
+    def _change_entries(self, call: SuspendedCall, is_script: bool) -> None:
+        """Handle a call that may create, rename or delete a directory entry."""
+        verb = files.PATH_CALLS[call.number].verb
+        try:
+            paths, flags = files.paths_of(call)
+            if verb == "open" and not flags & os.O_CREAT:
                 return
-            renamed_at_by_entry = self._renamed_at_by_directory[identity_of(target.parent.stat())]
-            renamed_at_by_entry.setdefault(entry, self._last_call_at)
-            replaced = self._entries.get(identity_of(target.lstat()))
-            entry.size_at_replacement = entry.file.size
-            if replaced and replaced is not entry:  # the new file continues the history of the old one
-                renamed_at_by_entry[entry] = renamed_at_by_entry.pop(replaced, self._last_call_at)
-                replaced.write_times += entry.write_times
-                replaced.sync_times += entry.sync_times
-                entry.write_times, replaced.write_times = replaced.write_times, []
-                entry.sync_times, replaced.sync_times = replaced.sync_times, []
+            names, shown = zip(*(self.location.locate_entry(call.tid, path) for path in paths), strict=True)
+            if all(names) and not is_script:
+                root = self._hold_root(call.tid)
+                if os.path.samefile(f"{root}{shown[0].parent}", paths[0].parent):  # the thread may have called `chroot`
+                    self._entry_log.add(call, root, shown)
+                else:
+                    self._entry_log.commit()
+            elif any(names):
+                self._entry_log.commit()
+            if verb in ("rename", "delete"):
+                self._replace_file(paths[0].lstat(), paths[-1].lstat())
+        except (FileNotFoundError, NotADirectoryError):
+            pass  # the call will fail, or replaces no file
+        except OSError:  # a change that was missed must not lie between two that are undone
+            self._entry_log.commit()
+
+    def _replace_file(self, source: os.stat_result, target: os.stat_result) -> None:
+        """Let a renamed file continue the history of the file that it replaces. For a delete, both are the same."""
+        entry, replaced = (
+            self._entries.get(identity_of(status)) or self._closed.get(identity_of(status))
+            for status in (source, target)
+        )
+        if entry and entry is not replaced:
+            entry.size_at_replacement = source.st_size
+            if replaced:
+                entry.take_calls_of(replaced)
+        if target.st_nlink == 1:  # another file may get its inode number
+            self._closed.pop(identity_of(target), None)
 
     # Syncs
 
@@ -245,14 +305,23 @@ class UndoLog:
         elif call.number == Syscall.MSYNC:
             self._sync_mappings(call)
         elif stat.S_IFMT((status := os.stat(files.link_of(call))).st_mode) in (stat.S_IFREG, stat.S_IFDIR):
-            self._flush_cache()
-            self._renamed_at_by_directory.pop(identity_of(status), None)
-            if entry := self._known_entry(call.tid, status):
+            entry = self._known_entry(call.tid, status)
+            if self._entry_log and self._may_commit(call, entry):
+                self._entry_log.commit()
+            self._flush_direct_writes()
+            if entry:
+                entry.has_new_blocks = False
                 entry.sync_times.append(self._last_call_at)
                 # Linux would have failed the sync of an untold descriptor. It succeeds here, so the program may rely on it.
                 is_untold = entry.untold and (process_id(call.tid), files.descriptor_of(call)) in entry.untold
                 self._notice_unmapping(call.tid, entry)
                 entry.file.sync(spares_failed=not is_untold)
+
+    def _may_commit(self, call: SuspendedCall, entry: _Entry | None) -> bool:
+        """Return whether a sync may commit the journal. An `fdatasync` does not need to, unless the file has new blocks."""
+        if call.number != Syscall.FDATASYNC or entry is None or entry.has_new_blocks or self._direct - {entry}:
+            return True
+        return not entry.file.has_only_overwrites()
 
     def _notice_unmapping(self, tid: int, entry: _Entry) -> None:
         """Each sync of a mapped file reads all of it. InnoDB syncs its log at each commit, and maps it only to recover."""
@@ -263,6 +332,7 @@ class UndoLog:
                 entry.file.unmap()
 
     def _sync_mappings(self, call: SuspendedCall) -> None:
+        self._entry_log.commit()
         for path, start, end in files.mapped_ranges(call):
             try:
                 status = os.stat(f"/proc/{call.tid}/root{path}")
@@ -276,12 +346,17 @@ class UndoLog:
                 entry.file.sync(start, end)
 
     def _flush_cache(self) -> None:
+        """Handle a sync that may commit the journal."""
+        self._entry_log.commit()
+        self._flush_direct_writes()
+
+    def _flush_direct_writes(self) -> None:
         while self._direct:
             self._direct.pop().file.sync(spares_failed=True)
 
     def sync_all(self) -> None:
         self._direct.clear()
-        self._renamed_at_by_directory.clear()
+        self._entry_log.commit()
         for entry in self._entries.values():
             entry.catch_up(caller=0)
             entry.file.sync()
@@ -308,31 +383,29 @@ class UndoLog:
 
     # The end of the replica
 
-    def take(self, since: float) -> list[LoggedFile]:
-        """Describe the files of the stopped replica. They stay open, and unchanged by later calls, until `clear`."""
-        entries = [entry for entry in self._entries.values() if os.fstat(entry.file.descriptor).st_nlink]
-        logged = [self._describe(entry, since) for entry in entries]
+    def take(self, since: float) -> tuple[Any, ...]:
+        """Describe the files of the stopped replica. They stay open, and unchanged by later calls, until `clear`.
+
+        Returns an error that may have hidden a sync, each `LoggedFile`, the inode number and the `LoggedFile.calls` of each
+        closed file, and each `EntryChange`.
+        """
+        logged = [self._describe(entry, since) for entry in self._entries.values()]
+        closed = [(inode, entry.count_calls(since)) for (_, inode), entry in self._closed.items()]
         self._taken += self._entries.values()
         self._entries.clear()
         self._direct.clear()
-        return logged
+        return self.failure, logged, closed, self._entry_log.changes()
 
     def _describe(self, entry: _Entry, since: float) -> LoggedFile:
         entry.catch_up(caller=None)
-        renamed_at = min(
-            (times.get(entry, math.inf) for times in self._renamed_at_by_directory.values()), default=math.inf
-        )
         return LoggedFile(
             path_of(entry.file.descriptor),
             entry.is_tracked,
             entry.is_mapped,
             entry.has_unseen_mapping,
             entry in self._direct,
-            renamed_at < self._last_call_at - _SYNC_DELAY_SECONDS,
             entry.size_at_replacement,
-            _count_since(entry.write_times, since),
-            _count_since(entry.output_times, since),
-            _count_since(entry.sync_times, since),
+            entry.count_calls(since),
             entry.file.unsynced_changes(),
         )
 
@@ -340,19 +413,13 @@ class UndoLog:
         """Release all files, which then count as synced."""
         for entry in (*self._entries.values(), *self._taken):
             entry.file.close()
-        for descriptor in self._namespaces.values():
-            os.close(descriptor)
-        for collection in (self._entries, self._taken, self._direct, self._renamed_at_by_directory, self._namespaces):
+        self._entry_log.commit()
+        for namespace, root in self._namespaces.values():
+            os.close(namespace)
+            os.close(root)
+        for collection in (self._entries, self._closed, self._taken, self._direct, self._namespaces):
             collection.clear()
         self.failure = ""
-
-
-def identity_of(status: os.stat_result) -> Identity:
-    return status.st_dev, status.st_ino
-
-
-def _count_since(times: Sequence[float], since: float) -> int:
-    return sum(moment >= since for moment in times)
 
 
 def _may_map(tid: int, descriptor: int) -> bool:

@@ -1,7 +1,7 @@
 """Simulates a power loss for any program, by rolling its files back to their last synced state.
 
 The call server keeps the durable content of each changed file (`call_server/undo_log.py`), and this module writes it back.
-Creating, renaming and removing files is treated as immediately durable. With `PartialWrites`, a file whose unsynced changes
+`undo_entries.py` then undoes the unsynced creations, renames and deletes. With `PartialWrites`, a file whose unsynced changes
 only append to it can keep a part of them. The fault `sync-fails` discards only the writes whose sync failed.
 
 The interceptor of a container imports this module, so it uses only the standard library.
@@ -15,13 +15,15 @@ import os
 import stat
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites
+from rashomon.faults.real_disks import UndoneEntry
 from rashomon.harness.byte_ranges import ByteRanges
 from rashomon.harness.clusters.call_connection import CallServers
 from rashomon.harness.clusters.disks.survey import (
@@ -34,13 +36,24 @@ from rashomon.harness.clusters.disks.survey import (
     kind_of,
     split_by_time,
 )
+from rashomon.harness.clusters.undo_entries import undo_entries
 from rashomon.harness.file_content import copy_range, data_chunks
-from rashomon.harness.logged_files import DELETED, LoggedFile, UnsyncedChanges
+from rashomon.harness.logged_files import DELETED, EntryChange, LoggedFile, UnsyncedChanges
 
 _GET_ATTRIBUTES, _SYNCHRONOUS_ATTRIBUTE = 0x80086601, 8  # FS_IOC_GETFLAGS and FS_SYNC_FL
 
 TrackedName = Callable[[str], str | None]
 """Returns the name of a tracked file, given the path by which its replica knows it. None if it has been moved away."""
+
+
+class _TakenLog(NamedTuple):
+    """The undo log of a stopped replica. Files are given by their names."""
+
+    files: Mapping[str, LoggedFile]
+    deleted: Sequence[tuple[str, LoggedFile]]
+    """The files that have lost their last name, with that name."""
+    closed: Mapping[str, FileUse]
+    entries: Sequence[EntryChange]
 
 
 class ReplicaLog(NamedTuple):
@@ -63,14 +76,15 @@ class ReplicaLog(NamedTuple):
         self.server.request("clear", replica=self.replica)
 
     def drop_failed_writes(self, paths_by_name: Mapping[str, Path], tracked_name: TrackedName) -> Loss:
-        with self._taken(paths_by_name, tracked_name, since=0.0) as files:
-            failed = {name: file for name, file in files.items() if file.changes and file.changes.failed}
+        with self._taken(paths_by_name, tracked_name, since=0.0) as log:
+            failed = {name: file for name, file in log.files.items() if file.changes and file.changes.failed}
             return _roll_back_all(failed, NO_PARTIAL_WRITES, only_failed=True)
 
     def lose_power(
         self, paths_by_name: Mapping[str, Path], tracked_name: TrackedName, search: ValueSearch, partial: PartialWrites
     ) -> tuple[Loss, ReplicaSurvey]:
-        with self._taken(paths_by_name, tracked_name, search.since) as files:
+        with self._taken(paths_by_name, tracked_name, search.since) as log:
+            files = log.files
             changed, earlier = split_by_time(paths_by_name, search.since)
             changed += [name for name in earlier if name in files and files[name].is_mapped]
             paths = {name: Path(file.path) for name, file in files.items() if name.startswith("/")}
@@ -80,45 +94,84 @@ class ReplicaLog(NamedTuple):
             uses = {
                 name: _use_of(file, name in lost, name in loss.kept or name in paths) for name, file in files.items()
             }
-            return loss, survey.finish(search.tracers, uses, loss, has_all_places=True)
+            if not any(file.partial for file in loss.files):  # the commit of a new size stores the entries too
+                loss = _with_undone_entries(loss, log, tracked_name, partial.synced_names)
+            return loss, survey.finish(search.tracers, {**log.closed, **uses}, loss, has_all_places=True)
 
     @contextmanager
-    def _taken(
-        self, paths_by_name: Mapping[str, Path], tracked_name: TrackedName, since: float
-    ) -> Iterator[dict[str, LoggedFile]]:
-        """Yield the logged files by their names, and clear the log afterwards."""
-        failure, rows = self.server.request("take", replica=self.replica, since=since)
+    def _taken(self, paths_by_name: Mapping[str, Path], tracked_name: TrackedName, since: float) -> Iterator[_TakenLog]:
+        """Yield the log, and clear it afterwards."""
+        failure, rows, closed, entries = self.server.request("take", replica=self.replica, since=since)
         try:
             if failure:
                 raise ClusterError(f"the call server may have missed a sync ({failure})")
             name_by_inode = {path.stat().st_ino: name for name, path in paths_by_name.items()}
-            files = {}
+            files, deleted = {}, []
             for *fields, changes in rows:
                 file = LoggedFile._make([*fields, changes and UnsyncedChanges(*changes)])
                 path = str(Path(file.path).readlink())
-                other_link = name_by_inode.get(Path(file.path).stat().st_ino)
-                name = other_link if path.endswith(DELETED) else tracked_name(path)
-                if name and name in paths_by_name:
+                status = Path(file.path).stat()
+                name = name_by_inode.get(status.st_ino) if path.endswith(DELETED) else tracked_name(path)
+                if not status.st_nlink:
+                    deleted.append((tracked_name(path.removesuffix(DELETED)) or path, file))
+                elif name and name in paths_by_name:
                     files[name] = file
                 elif not (name and file.is_tracked):  # otherwise it is shared memory, which any kill discards
                     files[path] = file
-            yield files
+            uses = {name_by_inode[inode]: FileUse(*calls) for inode, calls in closed if inode in name_by_inode}
+            yield _TakenLog(files, deleted, uses, list(map(EntryChange._make, entries)))
         finally:
             self.clear()
 
 
 def _use_of(file: LoggedFile, has_lost: bool, is_untracked: bool) -> FileUse:
     """The stores into a mapping cannot be counted."""
-    writes = sys.maxsize if file.is_mapped and (has_lost or file.syncs) else file.writes
-    has_unseen_changes = file.has_unseen_mapping or (file.is_mapped and is_untracked)
-    return FileUse(writes, file.output_writes, file.syncs, has_unseen_changes, file.has_unsynced_rename)
+    writes, output_writes, syncs = file.calls
+    if file.is_mapped and (has_lost or syncs):
+        writes = sys.maxsize
+    return FileUse(writes, output_writes, syncs, file.has_unseen_mapping or (file.is_mapped and is_untracked))
+
+
+def _is_spared(name: str, synced_names: Sequence[str]) -> bool:
+    return any(map(Path("/", name).match, synced_names))
+
+
+def _printable(name: str) -> str:
+    return os.fsencode(name).decode("utf-8", "replace")
+
+
+def _with_undone_entries(loss: Loss, log: _TakenLog, tracked_name: TrackedName, synced_names: Sequence[str]) -> Loss:
+    """Undo the changes of directory entries, and add each of them to the file that it had named last.
+
+    The rename of a file that has lost data stays. That is just as possible, and undoing it would hide the missing sync.
+    """
+    damaged = {path for file in loss.files for path in (Path(file.name), *Path(file.name).parents)}
+    changes: list[EntryChange] = []
+    for change in log.entries:
+        names = list(map(tracked_name, change.paths))
+        is_spared = any(name is None or _is_spared(name, synced_names) for name in names)
+        if is_spared or (change.kind == "rename" and Path(names[-1] or "") in damaged):
+            changes.clear()
+        else:
+            changes.append(change)
+    returning = {Path(change.removed).stat().st_ino for change in changes if change.removed}
+    for name, file in log.deleted:
+        if Path(file.path).stat().st_ino in returning:
+            _roll_back_all({name: file}, NO_PARTIAL_WRITES, only_failed=False)
+    file_by_name = {file.name: file for file in loss.files}
+    for change in undo_entries(changes):
+        *source, name = (_printable(tracked_name(path) or "") for path in change.paths)
+        lost = file_by_name.setdefault(name, LostFile(name, 0, change.changed_at))
+        if lost.undone is None:
+            file_by_name[name] = lost._replace(undone=UndoneEntry(change.kind, *source))
+    return replace(loss, files=list(file_by_name.values()))
 
 
 def _roll_back_all(files: Mapping[str, LoggedFile], partial: PartialWrites, only_failed: bool) -> Loss:
     kept, lost_files = {}, []
     for name, file in files.items():
         status = Path(file.path).stat()
-        if name.startswith("/") or any(map(Path("/", name).match, partial.synced_names)):
+        if name.startswith("/") or _is_spared(name, partial.synced_names):
             continue
         if not file.is_tracked:
             kept[name] = "it was moved in from elsewhere, or cannot be read"
@@ -126,7 +179,7 @@ def _roll_back_all(files: Mapping[str, LoggedFile], partial: PartialWrites, only
             kept[name] = "its mapping was made writable with mprotect"
         elif file.changes:
             with _writable(Path(file.path)) as target, Path(file.changes.durable).open("rb") as durable:
-                shown = os.fsencode(name).decode("utf-8", "replace")
+                shown = _printable(name)
                 is_scratch = file.is_mapped and kind_of(name, os.pread(target, mmap.PAGESIZE, 0)) == "scratch"
                 if is_scratch or _is_synchronous(target):
                     continue

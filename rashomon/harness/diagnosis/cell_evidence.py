@@ -16,7 +16,7 @@ from rashomon.harness.diagnosis.fault_kinds import CRASH, DISK, NETWORK, NO_FAUL
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import MIB, CountedKind, Counts
 from rashomon.harness.history.sql_levels import SQL_LEVELS
-from rashomon.harness.text import capitalize, counted, list_first
+from rashomon.harness.text import capitalize, counted
 
 RECENT_SECONDS = 0.5
 """After a longer time without writes, a store that saves them only periodically may have nothing left to lose."""
@@ -107,9 +107,6 @@ def gaps_of(guarantee: str, kind: str, met: Counts, has_leader: bool) -> list[st
     phrases = [zero.phrase for zero in zeros if zero.limits(guarantee, kind, met)]
     if guarantee in KEPT and kind in _OUTAGES and met[counts.LEADER_HITS] and met.is_zero(counts.TAKEOVERS):
         phrases.append(_NO_FAILOVER)
-    if guarantee in KEPT and met.renamed_files:
-        files = list_first(met.renamed_files, 1, "file")
-        phrases.append(f"a real power loss could undo the unsynced rename of {files}, but the simulated one did not")
     return [f"{capitalize(phrase)}." for phrase in phrases]
 
 

@@ -13,10 +13,12 @@ from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.diagnosis.fault_kinds import faults_behind
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.text import list_first
 from rashomon.secrets.redact import redact
 
 _DIRECTORY = "crashes"
 _MAX_STATES = 4
+_MAX_ENTRIES = 2
 
 
 def with_crash_evidence(
@@ -40,7 +42,7 @@ def with_crash_evidence(
         kept = [files for restart in restarts if (files := keep(*restart))]
         if kept:
             kinds.add(kind)
-        states = [*outages.describe_partial_files(), *outages.describe_direct_writes()]
+        states = [*outages.describe_partial_files(), *outages.describe_direct_writes(), *outages.describe_entries()]
         return replace(finding, crash=CrashEvidence(states, kept)) if states or kept else finding
 
     return [
@@ -54,6 +56,7 @@ class _Outages:
 
     def __init__(self, finding: Finding, faults: Sequence[RecordedInjection]) -> None:
         self._crashed = finding.replica_exit.replica if finding.replica_exit else ""
+        self._keys = {str(operation["key"]) for operation in finding.operations if "key" in operation}
         calls = sorted(operation.get("call") or 0 for operation in finding.operations)
         returns = [operation.get("return") or 0 for operation in finding.operations]
         end = max([*calls, *returns], default=finding.prefix_end or math.inf)
@@ -94,6 +97,20 @@ class _Outages:
             for replica in self._replicas(fault)
             for name in fault.direct_files(replica)
         ]
+        return sentences[:1]
+
+    def describe_entries(self) -> list[str]:
+        """Name the directory entries that the first power loss between those operations undid, or else the last before."""
+        losses = [fault for fault in self._behind if fault.is_power_loss]
+        sentences = []
+        for fault in [fault for fault in losses if fault.began >= self._since][:1] or losses[-1:]:
+            for replica in self._replicas(fault):
+                entries = list(fault.undone_entries(replica).values())
+                if entries := [entry for entry in entries if any(key in entry for key in self._keys)] or entries:
+                    sentences.append(
+                        f"{fault.title} undid {replica}'s {list_first(entries, _MAX_ENTRIES)}. "
+                        "Until the directory is synced, ext4 can lose such a change."
+                    )
         return sentences[:1]
 
 

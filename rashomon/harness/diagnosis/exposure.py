@@ -166,7 +166,6 @@ class Exposure:
             by_name={counts.FAULTS: 1, **by_name, **self._count_replication(fault), **self._count_stops(fault)},
             fault_names=[fault.acted_as],
             data_files=list(reach.files) if reach else [],
-            renamed_files=list(reach.renamed) if reach else [],
             unread=self._unread,
         )
 

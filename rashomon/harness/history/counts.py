@@ -115,8 +115,6 @@ class Counts:
     """The names of the faults, such as `disk-slow`."""
     data_files: list[str] = field(default_factory=list)
     """The files with the store's data that a power loss has reached."""
-    renamed_files: list[str] = field(default_factory=list)
-    """Those of them whose rename was not synced, and was not undone."""
     unread: list[str] = field(default_factory=list)
     """The roles or replicas at which no read has succeeded in any of the runs."""
 
@@ -141,7 +139,6 @@ class Counts:
             by_name=by_name,
             fault_names=sorted({name for part in parts for name in part.fault_names}),
             data_files=sorted({file for part in parts for file in part.data_files})[:_MAX_FILES],
-            renamed_files=sorted({file for part in parts for file in part.renamed_files})[:_MAX_FILES],
             unread=[role for first in parts[:1] for role in first.unread if all(role in part.unread for part in parts)],
         )
 

@@ -57,8 +57,6 @@ class PowerReach:
     """
     files: tuple[str, ...] = ()
     """The data files that were reached, or the files that could not be tracked, such as `n1/data/journal`."""
-    renamed: tuple[str, ...] = ()
-    """The data files whose rename was not synced. The power loss has not undone it."""
 
 
 @dataclass
@@ -128,6 +126,11 @@ class RecordedInjection:
         return [
             str(row.get("file")) for row in self.measurements if row.get("replica") == replica and "is_direct" in row
         ]
+
+    def undone_entries(self, replica: str) -> dict[str, str]:
+        """Return the files that lost only a change of their directory entry, with a phrase such as `delete of data/log`."""
+        rows = (row for row in self.measurements if row.get("replica") == replica and not row.get("lost_bytes"))
+        return {str(row.get("file")): str(row["entry"]) for row in rows if "entry" in row}
 
     def partial_files(self, replica: str) -> dict[str, PartialFile]:
         """Return the files that a power loss left partly written, other than logs of messages."""
@@ -323,7 +326,12 @@ def _add_exit(injections: Iterable[RecordedInjection], replica: str) -> None:
 def _power_reach(recorded: object) -> PowerReach | None:
     if not isinstance(recorded, dict) or recorded.get("outcome") not in ("reached", "untracked", "no data"):
         return None
-    return PowerReach(recorded["outcome"], _file_names(recorded.get("files")), _file_names(recorded.get("renamed")))
+    return PowerReach(recorded["outcome"], _file_names(recorded.get("files")))
+
+
+def describe_undoing(entry: str) -> str:
+    """Return what a power loss has done to one of `RecordedInjection.undone_entries`, without the names of files."""
+    return f"undone an unsynced {entry.partition(' ')[0]}"
 
 
 def _file_names(recorded: object) -> tuple[str, ...]:

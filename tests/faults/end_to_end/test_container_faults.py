@@ -164,6 +164,15 @@ def test_a_careless_store_loses_a_write(
         assert_valid(results, len(faults))
 
 
+def test_a_power_loss_undoes_a_rename_in_a_volume(trial: Trial) -> None:
+    """The store starts again only if its old journal has returned with the right owner."""
+    describe(trial, {"store": RESTRICTED | {"command": ["no-directory-sync"]}}, ["store"])
+    campaign = {"systems": "store.yaml", "scenario": scenario(("kill", {"power": True}))}
+    results = results_of(trial, json.dumps(campaign))
+    assert trial.has_happened('"effective":true', "n1 lost the rename of data/journal.new to data/journal")
+    assert anomalies(results) in ({"lost write"}, {"stale read"}), results["reason"]
+
+
 def test_assertions_need_no_shell_and_services_can_have_any_name(trial: Trial) -> None:
     count = ["journal-store", "keys"]
     assertions = {

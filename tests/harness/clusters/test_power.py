@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import random
 import resource
+import signal
 import subprocess
 import time
 
@@ -12,8 +13,10 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.call_server.waits import POLL_SECONDS
 from rashomon.harness.clusters.call_connection import temporary_call_server
 from rashomon.harness.clusters.disks.survey import Loss, ValueSearch
+from rashomon.harness.linux import thread_state
 from tests.support.traced_replica import Replica
 from tests.support.waiting import wait_for
 from tests.support.wired import require_disk_errors
@@ -26,7 +29,7 @@ pytestmark = pytest.mark.slow
     [
         ("f = new('old', O_APPEND); write(f, b'a'); fsync(f); write(f, b'bc')", {"old": b"0123456789a"}, 2),
         ("f = new('old'); pwrite(f, b'a', 1); fdatasync(new('old')); pwrite(f, b'b', 2)", {"old": b"0a23456789"}, 1),
-        ("truncate('old', 2); write(new('a'), b'x'); fsync(open('.', 0))", {"old": b"0123456789", "a": b""}, 1),
+        ("truncate('old', 2); write(new('a'), b'x')", {"old": b"0123456789", "a": b""}, 1),
         ("f = new('a'); write(f, b'x'); rename('a', 'old')", {"old": b""}, 1),
         ("write(new('old'), b'y'); f = new('a'); write(f, b'x'); fsync(f); rename('a', 'old')", {"old": b"x"}, 0),
         (
@@ -41,7 +44,7 @@ pytestmark = pytest.mark.slow
     ids=["append", "overwrite", "truncate", "rename", "synced rename", "directory", "allocate", "O_DSYNC", "shell"],
 )
 def test_files_are_as_of_their_last_syncs(replica: Replica, program: str, files: dict[str, bytes], lost: int) -> None:
-    assert replica.run(program) == Loss(lost, {})
+    assert replica.run(program, "fsync(open('.', 0))") == Loss(lost, {})
     assert replica.files() == files
     assert replica.run() == Loss(0, {})
 
@@ -112,6 +115,22 @@ def test_a_sync_that_is_held_by_a_slow_disk_has_stored_nothing(replica: Replica)
         wait_for(lambda: replica.set_disk()[1].get("delayed_syncs", 0) > delayed)
         process.kill()
     assert replica.run() == Loss(1, {})
+
+
+def test_a_sync_that_a_signal_has_withdrawn_does_not_fail(replica: Replica) -> None:
+    before = replica.set_disk(slow_ms=3_600_000)[1]
+    with replica.start("write(f := new('old'), b'x'); fsync(f)") as process:
+        wait_for(lambda: replica.set_disk()[1].get("delayed_syncs", 0) > before.get("delayed_syncs", 0))
+        process.send_signal(signal.SIGSTOP)
+        wait_for(lambda: thread_state(process.pid)[0] == "T")
+        replica.set_disk(sync_fails=True, slow_ms=0)
+        for _ in range(3):  # the server completes the held call at its next tick
+            time.sleep(POLL_SECONDS)
+            after = replica.set_disk()[1]
+        replica.set_disk(sync_fails=False)
+        process.send_signal(signal.SIGCONT)
+    assert (process.returncode, after.get("failed_syncs")) == (0, before.get("failed_syncs"))
+    assert replica.run() == Loss(0, {})
 
 
 def test_a_file_with_the_attribute_for_synchronous_writes_loses_nothing(replica: Replica) -> None:

@@ -42,6 +42,7 @@ HIDDEN_NAMINGS = {
     "linked in": "fill(new('../t')); link('../t', 'd/a'); unlink('../t')",
     "directory moved in": "mkdir('../e'); fill(new('../e/a')); rename('../e', 'd')",
 }
+SYNC_ENTRIES = "fsync(open('.', 0))"
 SYNCED_THEN_OVERWRITTEN = (
     "home = getcwd()\ndef fill(f): write(f, b'SSSS'); fsync(f)\n{}\npwrite(new(home + '/d/a'), b'xxxx', 0)"
 )
@@ -54,14 +55,20 @@ CONTENTS = pytest.mark.parametrize(
 @CONTENTS
 @pytest.mark.parametrize("naming", NAMINGS)
 def test_a_file_is_followed_to_its_new_name(replica: Replica, naming: str, program: str, durable: bytes) -> None:
-    assert replica.run(program.format(NAMINGS[naming])) == Loss(4, {})
+    assert replica.run(program.format(NAMINGS[naming]), SYNC_ENTRIES) == Loss(4, {})
     assert replica.files()["d/a"] == durable
+
+
+@pytest.mark.parametrize("naming", [name for name in NAMINGS if name != "out and back"])
+def test_an_unsynced_name_is_undone(replica: Replica, naming: str) -> None:
+    replica.run(f"def fill(f): pass\n{NAMINGS[naming]}")
+    assert replica.files() == {"old": b"0123456789", **({"d/a": b"other", "t": b""} if naming == "exchange" else {})}
 
 
 @pytest.mark.parametrize("program", [SYNCED_THEN_OVERWRITTEN, NEVER_SYNCED], ids=["synced", "unsynced"])
 @pytest.mark.parametrize("naming", HIDDEN_NAMINGS)
 def test_a_file_of_unknown_origin_is_kept_and_named(replica: Replica, naming: str, program: str) -> None:
-    loss = replica.run(program.format(HIDDEN_NAMINGS[naming]))
+    loss = replica.run(program.format(HIDDEN_NAMINGS[naming]), SYNC_ENTRIES)
     assert (loss.lost_bytes, list(loss.kept), replica.files()["d/a"]) == (0, ["d/a"], b"xxxx")
 
 
@@ -107,7 +114,7 @@ def test_random_programs_keep_what_they_saw_at_their_syncs(replica: Replica) -> 
             f"chdir(home + '{rng.choice(['', '', '/alias'])}')",
         ])  # fmt: skip
         lines.append(f"try: {step}\nexcept (FileNotFoundError, FileExistsError): pass")
-    loss = replica.run("\n".join(lines))
+    loss = replica.run("\n".join(lines), SYNC_ENTRIES)
     assert loss.kept == {}
     for path, content in replica.files().items():
         seen = replica.folder.parent / "seen" / str((replica.folder / path).stat().st_ino)

@@ -4,15 +4,13 @@ import os
 import pickle
 import random
 import signal
-import subprocess
 import sys
-from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
 from rashomon.harness.byte_ranges import ByteRanges
 from tests.support import random_writer
+from tests.support.loop_device import ext4_after_power_loss
 from tests.support.random_writer import PAGE
 from tests.support.waiting import wait_for
 
@@ -50,30 +48,12 @@ def test_random_changes_leave_a_possible_state(replica, seed):
     assert {name[0] for name in changed} == {"m", "p"}, "both mapped and plain files have lost something"
 
 
-@contextmanager
-def mounted(image, directory):
-    directory.mkdir()
-    subprocess.run(["mount", "-o", "loop", image, directory], check=True)
-    try:
-        yield directory
-    finally:
-        subprocess.run(["umount", directory], check=True)
-
-
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 def test_a_real_file_system_keeps_the_same_synced_pages(replica, tmp_path, seed):
-    """A copy of the image of a mounted file system is what a power loss would leave."""
-    if os.geteuid() != 0 or not Path("/dev/loop-control").exists():
-        pytest.skip("needs root and loop devices")
-    image, copy = tmp_path / "image", tmp_path / "copy"
-    subprocess.run(["mkfs.ext4", "-q", "-b", str(PAGE), image, "32M"], check=True)
-    with mounted(image, tmp_path / "running") as directory:
-        subprocess.run(writer(seed, tmp_path / "real report"), cwd=directory, check=True)
-        subprocess.run(["cp", "--sparse=always", image, copy], check=True)
     report, before, simulated = lose_power_after_writer(replica, seed)
-    with mounted(copy, tmp_path / "recovered") as directory:
+    with ext4_after_power_loss(tmp_path, writer(seed, tmp_path / "real report")) as directory:
         real = {name: (directory / name).read_bytes() for name in report}
     assert pickle.loads((tmp_path / "real report").read_bytes()) == report
     assert any(real[name] != before[name] for name in report)

@@ -375,6 +375,24 @@ def test_a_power_loss_is_blamed_only_if_it_discarded_the_value(run, files, cause
     assert (lines[0], " ".join(lines[3:-1])) == (cause, sentence)
 
 
+@pytest.mark.parametrize(
+    ("row", "effect"),
+    [
+        ({"file": "data/k0", "entry": "rename of new to data/k0"}, "undone an unsynced rename"),
+        ({"file": "data", "entry": "rename of new to data"}, "undone an unsynced rename"),
+        ({"file": "data/k", "entry": "delete of data/k"}, "discarded its unsynced writes"),
+        ({"file": "data/k0", "entry": "creation of data/k0", "lost_bytes": 9}, "discarded its unsynced writes"),
+    ],
+)
+def test_an_undone_entry_is_blamed_if_it_alone_has_removed_the_value(run, row, effect):
+    run.replicated_write(3000, NEW)
+    run.fault("kill", 3500, 4000, "n1")
+    run.events[-3]["evidence"]["measurements"] = [{"replica": "n1", **row}]
+    run.record_files({"n1": {"data/k0": ([NEW], [NEW])}})
+    run.final_reads(4500, "n1", OLD)
+    assert run.lines()[0] == f"n1 had received the write, and lacked it after a power loss had {effect}"
+
+
 @pytest.mark.parametrize(("is_complete", "is_stated"), [(True, True), (False, False)])
 def test_no_file_had_the_value_if_no_file_had_changed(run, is_complete, is_stated):
     run.replicated_write(3000, NEW)

@@ -43,15 +43,13 @@ def test_a_fault_without_effect_is_no_evidence():
     assert guarantees.met["crash"][counts.FAULTS] == cell_of(table_of(guarantees), "crash").met[counts.FAULTS] == 1
 
 
-def test_a_power_loss_records_the_states_of_files_and_unsynced_renames():
+def test_a_power_loss_records_the_states_of_files():
     run = with_data()
     rows = [{"replica": "n1", "file": "data", "left": "hole", "start": 0, "end": 4096}]
     run.inject("kill", power="reached", evidence={"effective": True, "measurements": rows})
-    run.events[-1]["power_reach"]["renamed"] = ["n1/data"]
     run.heal()
     table = table_of(finished(run).guarantees())
     cell = cell_of(table, "power loss")
-    assert "could undo the unsynced rename of n1/data" in gaps(cell)[-1]
     assert [cell.met[name] for name in (counts.PARTIAL_FILES, "hole in a file", "torn append")] == [1, 1, 0]
 
 
@@ -103,16 +101,6 @@ def test_a_finding_withdraws_held_under_the_faults_that_include_its_own(guarante
         ("power loss", {"by_name": {counts.RECENT_WRITES: 0}}, "No write succeeded in the 0.5 s before."),
         ("power loss", {"by_name": {counts.RECENT_WRITES: 1}}, ""),
         ("restart", {"by_name": {counts.RECENT_WRITES: 0}}, ""),
-        (
-            "power loss",
-            {"renamed_files": ["n1/data"]},
-            "A real power loss could undo the unsynced rename of n1/data, but the simulated one did not.",
-        ),
-        (
-            "power loss",
-            {"renamed_files": ["a", "b"]},
-            "A real power loss could undo the unsynced rename of a and 1 more file, but the simulated one did not.",
-        ),
         ("restart", {"by_name": {counts.CLEAN_EXITS: 0}}, "No replica shut down without an error code."),
         ("restart", {"by_name": {counts.CLEAN_EXITS: 1}}, ""),
         ("restart", {"by_name": {counts.TOTAL_OUTAGES: 0}}, "The replicas were never all stopped at once."),

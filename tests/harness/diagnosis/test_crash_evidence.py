@@ -82,6 +82,20 @@ def test_a_loss_keeps_the_first_and_the_last_restart_between_its_write_and_its_r
     )
 
 
+@pytest.mark.parametrize(("key", "listed"), [("k2", "delete of k2"), ("k9", "delete of k1, delete of k2 and 1 more")])
+def test_a_loss_names_the_entries_that_the_first_power_loss_after_its_write_has_undone(replica, key, listed):
+    for names in (["early"], ["k1", "k2", "k3"], ["late"]):
+        replica.kill(b"a")
+        replica.faults[-1].description = "n1, power fails"
+        replica.faults[-1].measurements = [
+            {"replica": "n1", "file": name, "entry": f"delete of {name}"} for name in names
+        ]
+    finding = loss(15, 35)
+    finding.operations[0]["key"] = key
+    (state,) = replica.evidence(finding).states
+    assert state.startswith(f"kill #2 undid n1's {listed}. ")
+
+
 def test_a_torn_file_that_has_replaced_another_is_not_blamed_on_ext4(replica):
     replica.kill(b"a", left="torn", start=4096, end=5000, is_replacement=True)
     (state,) = replica.evidence().states

@@ -144,6 +144,16 @@ def test_a_restart_counts_only_after_the_last_sign_of_the_delete(null_at, is_nam
     assert explained(run).cause == ("n1 had the deleted value again after it restarted" if is_named else "")
 
 
+@pytest.mark.parametrize(
+    ("file", "event"), [("key-k0.0", "a power loss had undone an unsynced delete"), ("lock", "it restarted")]
+)
+def test_an_undone_delete_of_the_file_of_the_key_is_the_cause(file, event):
+    run = deleted("n1")
+    run.fault("kill", 2000, 2100, "n1")
+    run.events[-3]["evidence"]["measurements"] = [{"replica": "n1", "file": file, "entry": f"delete of {file}"}]
+    assert explained(run).cause == f"n1 had the deleted value again after {event}"
+
+
 def test_the_last_new_leader_is_blamed_if_it_missed_the_delete():
     run = deleted("n2")
     run.fault("pause", 900, 1500, "n3")

@@ -26,9 +26,7 @@ def hit(name, *targets, began=10, ended=20, **fields):
 
 
 def power_loss(outcome, *targets, **fields):
-    return hit(
-        "kill", *targets or ALL, description="power fails", power_reach=PowerReach(outcome, ("a",), ("b",)), **fields
-    )
+    return hit("kill", *targets or ALL, description="power fails", power_reach=PowerReach(outcome, ("a",)), **fields)
 
 
 def writes(*periods, replica="n2"):
@@ -201,12 +199,7 @@ def test_a_replica_had_restarted_before_if_it_was_back_when_the_fault_began(ende
 def test_the_files_of_a_power_loss_are_named_if_it_reached_the_data():
     torn = [{"replica": "n1", "file": "a", "left": "hole", "start": 0, "end": 9}]
     reached, missed = met_by(power_loss("reached", measurements=torn)), met_by(power_loss("no data"))
-    assert (reached.data_files, reached.renamed_files, missed.data_files, missed.renamed_files) == (
-        ["a"],
-        ["b"],
-        [],
-        [],
-    )
+    assert (reached.data_files, missed.data_files) == (["a"], [])
     assert (reached[counts.PARTIAL_FILES], reached["hole in a file"]) == (1, 1)
 
 

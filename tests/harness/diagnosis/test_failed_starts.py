@@ -168,6 +168,14 @@ def test_a_loss_is_blamed_only_if_the_replica_has_survived_a_kill_without_it(ear
 
 
 @pytest.mark.parametrize(
+    ("file", "cause"),
+    [("wal.db", "n1 could not start after a power loss had undone an unsynced rename"), ("pid", AFTER_POWER_LOSS)],
+)
+def test_an_undone_entry_is_blamed_if_the_error_names_it(file, cause):
+    assert explained(survived(), power_loss(lost(file, 0, entry=f"rename of new to {file}"))).cause == cause
+
+
+@pytest.mark.parametrize(
     ("is_recovering", "cause"), [(False, DISCARDED), (True, "n1 could not start again after a crash with a power loss")]
 )
 def test_a_replica_that_was_killed_again_during_its_recovery_has_not_survived(is_recovering, cause):

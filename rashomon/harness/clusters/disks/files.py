@@ -86,7 +86,7 @@ class LocalFiles:
             uses = {name: FileUse(writes=sys.maxsize, syncs=1) for name in changed if loses_power}
             rolled_back = replace(loss, files=[LostFile(name, 0, 0) for name in changed if loss.lost_bytes])
             result = survey.finish(search.tracers, uses, rolled_back, has_all_places=self.project is not None)
-        lost = [file._replace(name=self._shown_name(file.name)) for file in loss.files]
+        lost = list(map(self._shown_loss, loss.files))
         files = [file._replace(name=self._shown_name(file.name)) for file in result.files]
         return replace(loss, files=lost), result._replace(files=files)
 
@@ -109,6 +109,11 @@ class LocalFiles:
 
     def _shown_name(self, name: str) -> str:
         return name if self.project is None else name_in_project(Path("/", name), self.project)
+
+    def _shown_loss(self, file: LostFile) -> LostFile:
+        if file.undone and file.undone.source:
+            file = file._replace(undone=file.undone._replace(source=self._shown_name(file.undone.source)))
+        return file._replace(name=self._shown_name(file.name))
 
     def damage(self, damage: FileDamage) -> DamagedFile:
         return damage_file(self.directory, damage, self.spared)

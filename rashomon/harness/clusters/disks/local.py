@@ -14,7 +14,7 @@ from typing import Any
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import HEALTHY_DISK, ClusterError, DiskState
-from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites
+from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialWrites
 from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.call_connection import CallServers
@@ -85,14 +85,13 @@ class LocalDisks:
         """The part of a description that runs before a replica's first start."""
         self._startup_files: set[str] = set()
         """The files that lost data in a power loss and were last written before the workload began, such as `n1/id`."""
-        self._renamed_files: set[str] = set()
         self._disks: dict[str, _ReplicaDisk] = {}
         self._points: WatchedPoints | None = None
         self._requesting = threading.Lock()
         self._kept: dict[str, str] = {}
         """For each file that could not be rolled back, the reason why. The keys look like `n1/data/log`."""
-        self._lost_bytes: list[int] = []
-        """The number of bytes that each simulated power loss has discarded."""
+        self._has_lost: list[bool] = []
+        """For each simulated power loss, whether it has discarded anything."""
         self._dropped_bytes: Counter[str] = Counter()
         """The number of bytes that each replica has lost because their sync failed."""
 
@@ -219,23 +218,30 @@ class LocalDisks:
                     ValueSearch(disk.tracers, self.workload_began_at), True, disk.partial
                 )
         self._note_kept(replica, loss)
-        self._lost_bytes.append(loss.lost_bytes)
-        self._disks[replica].lost_files = loss.files
-        self._startup_files.update(f"{replica}/{name}" for name in self.setup_files(replica))
+        self._has_lost.append(bool(loss.lost_bytes or loss.files))
+        disk.lost_files = loss.files
+        self._startup_files.update(f"{replica}/{file.name}" for file in loss.files if self._is_from_setup(file))
         return loss.lost_bytes
 
-    def setup_files(self, replica: str) -> list[str]:
-        files = self._disks[replica].lost_files
-        return [redact(file.name) for file in files if file.lost_bytes and file.modified_at < self.workload_began_at]
+    def _is_from_setup(self, file: LostFile) -> bool:
+        return bool(file.lost_bytes or file.undone) and file.modified_at < self.workload_began_at
 
-    def lost_bytes_by_file(self, replica: str) -> dict[str, int]:
-        return {redact(file.name): file.lost_bytes for file in self._disks[replica].lost_files}
-
-    def partial_files(self, replica: str) -> dict[str, PartialFile]:
-        return {redact(file.name): file.partial for file in self._disks[replica].lost_files if file.partial}
-
-    def direct_files(self, replica: str) -> list[str]:
-        return [redact(file.name) for file in self._disks[replica].lost_files if file.is_direct]
+    def lost_files(self, replica: str) -> list[dict[str, Any]]:
+        rows = []
+        for file in self._disks[replica].lost_files:
+            row: dict[str, Any] = {"replica": replica, "file": redact(file.name), "lost_bytes": file.lost_bytes}
+            if self._is_from_setup(file):
+                row["is_from_setup"] = True
+            if file.is_direct:
+                row["is_direct"] = True
+            if file.undone:
+                row["entry"] = redact(file.undone.describe(file.name))
+            if part := file.partial:
+                row.update(left=part.state, start=part.start, end=part.end)
+                if part.is_replacement:
+                    row["is_replacement"] = True
+            rows.append(row)
+        return rows
 
     def _drop_failed_writes(self, replica: str) -> None:
         if self.calls(replica).failed_syncs > self._disks[replica].dropped_syncs:
@@ -285,7 +291,6 @@ class LocalDisks:
         if loses_power:
             reach = power_reach(surveys, bool(tracer_by_index))
             fields["power_reach"] = asdict(reach)
-            self._renamed_files.update(reach.renamed)
             outside = [name for name in reach.files if name.startswith(tuple(f"{replica}:" for replica in surveys))]
             if reach.outcome == "untracked":
                 self._kept.update(dict.fromkeys(outside, "outside the replica's directory or volumes"))
@@ -318,12 +323,7 @@ class LocalDisks:
 
     def notes(self) -> list[str]:
         notes = []
-        if renamed := sorted(self._renamed_files):
-            notes.append(
-                f"the rename of {list_first(renamed, _MAX_LISTED)} was not followed by a sync of its directory: a real "
-                "power loss can undo such a rename, but the simulated one does not"
-            )
-        elif self._lost_bytes and not any(self._lost_bytes):
+        if self._has_lost and not any(self._has_lost):
             files = "the files that could be tracked" if self._kept else "the replicas' directories"
             notes.append(
                 f"no power loss in this run discarded a single byte: there was no unsynced data in {files} "
@@ -353,6 +353,6 @@ class LocalDisks:
         for name, reason in sorted(self._kept.items()):
             names_by_reason.setdefault(reason, []).append(name)
         if groups := [f"{', '.join(names)} ({reason})" for reason, names in names_by_reason.items()]:
-            cause = "the power loss" if self._lost_bytes else "the failed syncs"
+            cause = "the power loss" if self._has_lost else "the failed syncs"
             notes.append(f"{cause} did not roll back files that could not be tracked: {redact('; '.join(groups))}")
         return notes

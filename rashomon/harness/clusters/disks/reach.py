@@ -35,8 +35,7 @@ def power_reach(survey_by_replica: Mapping[str, ReplicaSurvey], has_tracers: boo
     }
     if any(untracked.values()):
         return PowerReach("untracked", _names(untracked))
-    renamed = {replica: [file for file in files if file.has_unsynced_rename] for replica, files in data.items()}
-    return PowerReach("reached", _names(data), _names(renamed)) if any(data.values()) else PowerReach("no data")
+    return PowerReach("reached", _names(data)) if any(data.values()) else PowerReach("no data")
 
 
 def _is_log(file: SurveyedFile) -> bool:
@@ -114,7 +113,7 @@ def replica_values(survey: ReplicaSurvey, index_by_tracer: Mapping[str, int]) ->
         return FileValues(redact(name), all(map(_is_log, files)), held, held - kept)
 
     changed = [file for file in survey.files if file.held or (file.size != 0 and file.kind != "scratch")]
-    changed.sort(key=lambda file: (-len(file.held), file.name))
+    changed.sort(key=lambda file: (not file.discarded, -len(file.held), file.name))
     listed = [merged(file.name, [file]) for file in changed[:_MAX_LISTED]]
     for is_log in (False, True):
         if others := [file for file in changed[_MAX_LISTED:] if _is_log(file) == is_log]:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from rashomon.faults.partial_writes import PartialFile
+from rashomon.faults.real_disks import UndoneEntry
 from rashomon.harness.clusters.disks.value_scan import ValueScan
 from rashomon.harness.file_content import data_chunks
 
@@ -65,8 +66,6 @@ class FileUse:
     syncs: int = 0
     has_unseen_changes: bool = False
     """Whether the file may have changes that cannot be rolled back, and that no write call has made."""
-    has_unsynced_rename: bool = False
-    """Whether the file got its name by a rename, and its directory was not synced afterwards."""
 
 
 class LostFile(NamedTuple):
@@ -79,6 +78,8 @@ class LostFile(NamedTuple):
     partial: PartialFile | None = None
     is_direct: bool = False
     """Whether it lost direct writes, which only a disk with a volatile cache does."""
+    undone: UndoneEntry | None = None
+    """The latest change of its directory entry, if that was undone."""
 
 
 @dataclass(frozen=True)
@@ -102,7 +103,6 @@ class SurveyedFile(NamedTuple):
     """The tracers that the file had at the crash."""
     discarded: Sequence[str] = ()
     """The tracers that the power loss removed."""
-    has_unsynced_rename: bool = False
     is_output: bool = False
     """Whether the file was written only as a program's standard output or standard error."""
 
@@ -156,7 +156,9 @@ class FileSurvey:
     ) -> ReplicaSurvey:
         """Search the files for the tracers. After a kill without a power loss, `loss` is empty."""
         self._reset_limits()
-        after = {file.name: self._read_again(file.name) for file in loss.files if self._before.get(file.name)}
+        lost = {file.name for file in loss.files}
+        affected = (name for name in self._before if not lost.isdisjoint([name, *map(str, Path(name).parents)]))
+        after = {name: self._read_again(name) for name in affected if self._before[name]}
         after = {name: content for name, content in after.items() if content is not None}
         for name, use in uses.items():
             is_untracked = name.startswith("/") or name in loss.kept
@@ -180,7 +182,6 @@ class FileSurvey:
                 has_unseen_changes=use.has_unseen_changes or (name in loss.kept and not use.writes),
                 held=sorted(found),
                 discarded=sorted(found - found_after.get(name, found)),
-                has_unsynced_rename=use.has_unsynced_rename,
                 is_output=0 < use.output_writes == use.writes,
             )
             if found or name not in unchanged:
@@ -188,7 +189,7 @@ class FileSurvey:
         return ReplicaSurvey(sorted(files), self._is_complete and scan.is_complete, has_all_places)
 
     def _read_again(self, name: str) -> _Content | None:
-        return self._read(name) if self._paths_by_name[name].exists() else _Content(b"", b"")
+        return self._read(name) if self._paths_by_name[name].is_file() else _Content(b"", b"")
 
     def _read(self, name: str) -> _Content | None:
         """Return the beginning of a file, and as much of its end as the limits allow. None if it cannot be read."""

@@ -14,7 +14,7 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites
-from rashomon.faults.real_disks import DamagedFile, FileDamage
+from rashomon.faults.real_disks import DamagedFile, FileDamage, UndoneEntry
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.disks.survey import Loss, LostFile, ReplicaSurvey, SurveyedFile, ValueSearch
@@ -211,4 +211,5 @@ class _VolumeFiles:
 def _loss_in(response: Mapping[str, Any]) -> Loss:
     files = [LostFile(*file) for file in response["files"]]
     files = [file._replace(partial=file.partial and PartialFile(*file.partial)) for file in files]
+    files = [file._replace(undone=file.undone and UndoneEntry(*file.undone)) for file in files]
     return Loss(sum(file.lost_bytes for file in files), response["kept"], files)

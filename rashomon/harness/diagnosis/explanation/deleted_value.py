@@ -18,6 +18,7 @@ from rashomon.harness.diagnosis.explanation.path_cause import FoundCause
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.diagnosis.explanation.traffic import seconds
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.faults import describe_undoing
 from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation
 
@@ -156,7 +157,11 @@ class _DeletePath:
         if (stop := self.run.timeline.restart(self.source, gone_ns, self._read_ns)) is None:
             return None
         line = f"{self.source} {stop.verb} at {seconds(stop.time_ns)}."
-        return FoundCause(f"{self.source} had the deleted value again after it restarted", line)
+        fault = self.run.timeline.fault_of(stop)
+        entries = fault.undone_entries(self.source).values() if fault else ()
+        entry = next((entry for entry in entries if str(self.missed.delete.key) in entry), "")
+        event = f"a power loss had {describe_undoing(entry)}" if entry else "it restarted"
+        return FoundCause(f"{self.source} had the deleted value again after {event}", line)
 
     def _missed_in_outage(self) -> FoundCause | None:
         if (

@@ -14,7 +14,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplan
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START, PLACE_MARK
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.faults import RecordedInjection, describe_undoing
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.death import quoted_error
 from rashomon.harness.systems.log_text import readable
@@ -66,7 +66,7 @@ class RootError(NamedTuple):
     error: str
     """The words of the error that are the same in every run."""
     files: list[str]
-    """The names of the files that the error names, and in which the replica had lost unsynced bytes."""
+    """The names of the files that the error names, and in which the replica had lost unsynced bytes or an entry."""
 
 
 def root_of_failed_start(finding: Finding, faults: Sequence[RecordedInjection]) -> RootError | None:
@@ -76,10 +76,11 @@ def root_of_failed_start(finding: Finding, faults: Sequence[RecordedInjection]) 
         return None
     words, *places = explanation.cause_kind.removeprefix(FAILED_START).split(PLACE_MARK)
     stops = [fault for fault in faults if crash.replica in fault.targets and fault.began <= (finding.prefix_end or 0)]
-    lost = (name for fault in stops for name, _ in _lost_files(crash.replica, fault) if _names(crash.error, name))
+    lost = [name for fault in stops for name, _ in _lost_files(crash.replica, fault)]
+    lost += [name for fault in stops for name in fault.undone_entries(crash.replica)]
     has_message = len(words.split()) > _MAX_WORDS_OF_TYPE and len(places) < 2  # see `_cause_kind`
     error = words if has_message else " in ".join([words, *places[:1]])
-    return RootError(error, sorted({PurePosixPath(name).name for name in lost}))
+    return RootError(error, sorted({PurePosixPath(name).name for name in lost if _names(crash.error, name)}))
 
 
 def _unfinished_restart(
@@ -160,6 +161,8 @@ def _explain(
     effect = ""
     if any(_names(error, name) for name in fault.partial_files(replica)):
         effect = "left a file partly written"
+    elif entries := [entry for name, entry in fault.undone_entries(replica).items() if _names(error, name)]:
+        effect = describe_undoing(entries[0])
     elif lost := _lost_files(replica, fault):
         named = [(name, count) for name, count in lost if _names(error, name)]
         amounts = [f"{count:,} bytes of {name}" for name, count in named or lost]

@@ -346,10 +346,9 @@ def missing_after_receipt(path: WritePath) -> FoundCause | None:
     if (stop := timeline.restart(source, last_ns, path.read_end_ns)) and not path.has_kept(source):
         others = {node: holders[node] for node in path.keepers(read_ns) if node != source}
         phrase = f"{source} had received the write, restarted, and then lacked it"
-        if _has_discarded(path, stop):
-            phrase = (
-                f"{source} had received the write, and lacked it after a power loss had discarded its unsynced writes"
-            )
+        if (stored := StoredValue.at(path, timeline.fault_of(stop))) and stored.is_discarded(source):
+            effect = stored.describe_effect(source)
+            phrase = f"{source} had received the write, and lacked it after a power loss had {effect}"
         elif path.current_read and source == path.reader:
             phrase = f"{source} restarted, and temporarily answered from an older state"
         return FoundCause(phrase, path.describe_stops(others), kind=RESTART)

@@ -10,11 +10,12 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass
+from pathlib import PurePosixPath
 
 from rashomon.harness.diagnosis.explanation.missing_update import name_replicas
 from rashomon.harness.diagnosis.explanation.write_path import WritePath
 from rashomon.harness.history.crash_files import CrashFiles, FileValues
-from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.faults import RecordedInjection, describe_undoing
 from rashomon.harness.history.tracers import tracers_in
 from rashomon.harness.text import list_first
 
@@ -40,6 +41,14 @@ class StoredValue:
         """Return whether the power loss removed the value from all data files of a replica that had it."""
         holding = [file for node, file in self._holding() if node == replica and not file.is_log]
         return bool(holding) and all(map(self._is_discarded_from, holding))
+
+    def describe_effect(self, replica: str) -> str:
+        """Return how the power loss removed the value from a replica that `is_discarded` applies to."""
+        holding = [PurePosixPath(file.name) for node, file in self._holding() if node == replica]
+        for name, entry in self.fault.undone_entries(replica).items():
+            if any(file.is_relative_to(name) for file in holding):
+                return describe_undoing(entry)
+        return "discarded its unsynced writes"
 
     def describe(self) -> str:
         """Return a sentence about the files that had the value, or "" if the search proves nothing."""

@@ -2,6 +2,7 @@
 //
 // The argument selects a bug. With `no-sync`, the store acknowledges writes without syncing them. With `ignores-errors`,
 // it acknowledges writes that the disk has rejected. With `none`, it exits at the first disk error.
+// With `no-directory-sync`, it replaces the journal at each write, and does not sync the rename.
 // With `keys`, it only prints the number of stored keys.
 // SIGUSR1 shuts it down cleanly, and it ignores SIGTERM.
 package main
@@ -42,7 +43,30 @@ func load() {
 	}
 }
 
+// replace writes a synced copy of the journal with one more record, and renames it into place.
+func replace(line string) {
+	content, _ := os.ReadFile(path)
+	file, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	must(err)
+	defer file.Close()
+	_, err = file.Write(append(content, line...))
+	must(err)
+	must(file.Sync())
+	must(os.Rename(path+".new", path))
+}
+
+func must(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
 func store(journal *os.File, key, value string) {
+	if os.Args[1] == "no-directory-sync" {
+		replace(record(key + " " + value))
+		values[key] = value
+		return
+	}
 	_, err := journal.WriteString(record(key + " " + value))
 	if err == nil && os.Args[1] != "no-sync" {
 		err = journal.Sync()
