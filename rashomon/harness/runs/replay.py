@@ -441,6 +441,8 @@ def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, i
     Dedicated readers, aimed reads, ballast, the probe and the final reads are omitted, because they depend on the used keys.
     """
     workload = make_workload(spec)
+    scenario = spec.scenario
+    is_literal = scenario is not None and not scenario.binds_operations and scenario.workload_resumes_at is None
     planned: dict[tuple[int, int], Any] = {}
     numbers: Counter[int] = Counter()  # counted per client, so a new process continues its client's sequence
     for event in events:
@@ -451,6 +453,6 @@ def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, i
             client = client_of(process, spec.clients.concurrency)
             is_planned = client not in spec.clients.readers(spec.replicas) and AIMED not in event
             if is_planned and not is_ballast_key(event["key"]):
-                planned[process, numbers[client]] = workload.planned_part(operation)
+                planned[process, numbers[client]] = operation if is_literal else workload.planned_part(operation)
             numbers[client] += 1
     return planned

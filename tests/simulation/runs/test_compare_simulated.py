@@ -95,3 +95,23 @@ def test_a_run_of_another_release_is_rejected_with_the_name_of_that_release(
     result = CliRunner().invoke(main, [command, str(path.parent), "--results", str(tmp_path)])
     assert result.exit_code == 3
     assert snapshot("Rashomon 0.7.3 recorded this simulated run") in wording(" ".join(result.output.split()))
+
+
+@pytest.mark.slow
+def test_a_scenario_of_another_release_is_replayed_whatever_its_keys_are(tmp_path: Path) -> None:
+    operations = [
+        {"at_seconds": 2, "process": 0, "replica": "n1", "f": "transaction", "key": "", "value": [["append", "x", 1]]}
+    ]
+    campaign = {
+        "systems": "raft",
+        "cluster": "simulated",
+        "workloads": "list-append",
+        "scenario": {"operations": operations},
+    }
+    (directory := tmp_path / "other").mkdir()
+    run(parse_campaign(campaign, Path("campaign.yaml"))[0], directory, NoProgress(), threading.Event())
+    path = directory / "results.json"
+    path.write_text(json.dumps({**json.loads(path.read_text()), "versions": {"rashomon": "0.7.3"}}))
+    fields: dict[str, Any] = {}
+    replay_run(directory, None, tmp_path / "results", threading.Event(), fields)
+    assert fields["same"] is True
