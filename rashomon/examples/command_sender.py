@@ -320,11 +320,9 @@ class CommandExampleSender(ExampleSender):
         key = self.new_key()
         value = self.new_value()
         write = self.send(writer, section, "write", key, value)
-        deadline = timing.monotonic() + self.timings.visibility_limit(_REPLICATION_SECONDS)
-        while (read := self.send(reader, section, "read", key)).outcome.result != value:
-            if timing.monotonic() > deadline:
-                return None
-            timing.sleep(_PAUSE_SECONDS)
+        read = self.await_value(reader, section, key, value, _REPLICATION_SECONDS)
+        if read.outcome.result != value:
+            return None
         missing = self.send(reader, section, "read", self.new_key())
         if write.response and read.response and missing.response:
             return UsualResponses(write.response, read.response, missing.response)

@@ -97,12 +97,9 @@ class KeyProbe:
 
     def read_until(self, written: WrittenKey, is_awaited: Callable[[Attempt], bool]) -> Attempt | None:
         """Read a key until a read is as awaited. Return that read, or None if none comes soon."""
-        deadline = timing.monotonic() + self.sender.timings.visibility_limit(_EFFECT_SECONDS)
-        while not is_awaited(attempt := self._read(written)):
-            if timing.monotonic() > deadline:
-                return None
-            timing.sleep(_POLL_SECONDS)
-        return attempt
+        seconds = self.sender.timings.visibility_limit(_EFFECT_SECONDS)
+        attempt = timing.read_until(lambda: self._read(written), is_awaited, seconds, _POLL_SECONDS)
+        return attempt if is_awaited(attempt) else None
 
     def _read(self, written: WrittenKey) -> Attempt:
         """Read a key. A replica that forwards the read may turn a missing key into a server error, so others are tried then."""

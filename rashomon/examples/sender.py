@@ -36,6 +36,7 @@ TIMEOUT_SECONDS = 2.0
 _PORT_SECONDS = 0.5
 _LATE_PORT_SECONDS = 15.0
 _FIRST_VALUE = 4_711_001
+_READ_POLL_SECONDS = 0.05
 
 
 class Attempt(NamedTuple):
@@ -313,6 +314,15 @@ class ExampleSender:
         if attempt.outcome.type == "ok":
             self._successful_requests.add(request)
         return attempt
+
+    def await_value(self, replica: str, section: Mapping[str, Any], key: str, value: int, seconds: float) -> Attempt:
+        """Return the first read that shows a value, or the last one that was tried."""
+        return timing.read_until(
+            lambda: self.send(replica, section, "read", key),
+            lambda read: read.outcome.result == value,
+            self.timings.visibility_limit(seconds),
+            _READ_POLL_SECONDS,
+        )
 
     def _invoke(self, client: ExternalClient, replica: str, f: str, key: str, value: Any) -> Attempt:
         """Send an operation through an open client. Raises `OSError`."""

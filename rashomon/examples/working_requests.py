@@ -9,13 +9,11 @@ from rashomon.examples.forms import LearnedOperation, ListedResponse
 from rashomon.examples.lines import Candidate
 from rashomon.examples.sender import Attempt, ExampleSender
 from rashomon.examples.variations import Variation
-from rashomon.faults import timing
 from rashomon.harness.systems.http.observed import ObservedResponse
 
 REPLICATION_SECONDS = 1.5
 _REPEATED_READS = 2
 """A queue may deliver a value twice."""
-_POLL_SECONDS = 0.05
 _OVERWRITES_WITH_IDS = 8
 """Random IDs pass for sequence numbers as long as they happen to increase."""
 
@@ -98,9 +96,4 @@ class WorkingRequests:
 
     def await_value(self, sender: ExampleSender, key: str, value: int) -> Attempt:
         """Return the first read that shows a value, or the last one that was tried."""
-        deadline = timing.monotonic() + sender.timings.visibility_limit(REPLICATION_SECONDS)
-        while True:
-            read = sender.send(self.reader, self.section, "read", key)
-            if read.outcome.result == value or timing.monotonic() > deadline:
-                return read
-            timing.sleep(_POLL_SECONDS)
+        return sender.await_value(self.reader, self.section, key, value, REPLICATION_SECONDS)

@@ -29,8 +29,18 @@ def sleep(seconds: float) -> None:
 
 def wait_until(condition: Callable[[], _Result], timeout_seconds: float, poll_seconds: float = POLL_SECONDS) -> _Result:
     """Wait until the condition returns a true value, or the time is up. Returns its last value."""
+    return read_until(condition, bool, timeout_seconds, poll_seconds)
+
+
+def read_until(
+    read: Callable[[], _Result],
+    is_awaited: Callable[[_Result], bool],
+    timeout_seconds: float,
+    poll_seconds: float = POLL_SECONDS,
+) -> _Result:
+    """Repeat a read until its result is the awaited one, or the time is up. Returns the last result."""
     deadline = monotonic() + timeout_seconds
-    while not (result := condition()) and monotonic() <= deadline:
+    while not is_awaited(result := read()) and monotonic() <= deadline:
         sleep(poll_seconds)
     return result
 

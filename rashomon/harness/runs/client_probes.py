@@ -16,7 +16,10 @@ import itertools
 import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing
+from functools import partial
+from operator import ne
 
+from rashomon.faults.timing import read_until
 from rashomon.harness.checkers.run.client_observations import contacted_replicas, found_apart, repeated_reads
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.history.events import Event
@@ -29,7 +32,6 @@ _WRITES = ("write", "append", "add", "enqueue")
 _READS = ("read", "dequeue")
 REPLICATION_TIMEOUT_SECONDS = 2.0
 """If a written value is not visible through another replica after this time, the probe assumes that it never will be."""
-_PAUSE_SECONDS = 0.02
 _OPERATIONS_PER_REPLICA = 12
 """How many operations are sent to each replica, to find out which replicas receive the client's requests."""
 _MIN_REQUESTS = 3
@@ -129,9 +131,8 @@ class _ClientProbe:
             without_value = sum(self._requests(self._read, replica, key, _READS_PER_SAMPLE).values())
             if empty_read.type != "ok" or self._send(self._write, writer, key).type != "ok":
                 continue
-            deadline = time.monotonic() + REPLICATION_TIMEOUT_SECONDS
-            while (outcome := self._send(self._read, replica, key)) == empty_read and time.monotonic() < deadline:
-                time.sleep(_PAUSE_SECONDS)
+            read = partial(self._send, self._read, replica, key)
+            outcome = read_until(read, partial(ne, empty_read), REPLICATION_TIMEOUT_SECONDS)
             if outcome == empty_read and (self._read == "dequeue" or self._send(self._read, writer, key) != empty_read):
                 yield found_apart(writer, replica, REPLICATION_TIMEOUT_SECONDS)
                 return
