@@ -35,7 +35,6 @@ from rashomon.cli.output.real_coverage import (
     describe_changed_values,
     describe_points,
     describe_recheck,
-    describe_unused_faults,
 )
 from rashomon.cli.output.real_findings import FindingPrinter, describe_example, repeat_command
 from rashomon.cli.output.real_progress import describe_failures
@@ -383,10 +382,6 @@ def _describe_untried(search: Search) -> Iterator[str]:
             yield f"Not tried yet on {plan.subject.name}: the steps of a request ({', '.join(steps)})."
         yield from filter(None, [describe_points(search.points, search.plans, number)])
         yield from describe_ballast(plan, search.state, number)
-        valid = [run for run in search.state.runs if run.subject == number and run.verdict == "valid"]
-        measured = [run.coverage for run in valid if run.coverage]  # earlier versions measured nothing
-        if len(measured) == len(valid) and not any(finding.subject == number for finding in search.state.findings):
-            yield from describe_unused_faults(plan, measured)
 
 
 def _print_summary(out: Console, search: Search, outcome: CommandOutcome, remarks: list[str]) -> None:

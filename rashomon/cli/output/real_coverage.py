@@ -9,7 +9,7 @@ from rashomon.harness.explore.real.ballast_runs import is_ballast_ahead
 from rashomon.harness.explore.real.choice import BALLAST_MIB
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.point_search import PointSearch
-from rashomon.harness.explore.real.state import EarlierFinding, RunCoverage, SearchState
+from rashomon.harness.explore.real.state import EarlierFinding, SearchState
 from rashomon.harness.explore.real.values import Acceptance, Unusable
 from rashomon.harness.text import counted, join_names
 from rashomon.harness.workloads.value_kinds import LENGTH_BY_KIND, ValueKind
@@ -51,15 +51,6 @@ def describe_changed_values(plan: Plan) -> Iterator[str]:
             f"{plan.subject.name} acknowledged {join_names(kinds)}, but never returned them unchanged, so the search "
             "left them out. Check whether the system or its client changes these values."
         )
-
-
-def describe_unused_faults(plan: Plan, runs: Sequence[RunCoverage]) -> Iterator[str]:
-    """Yield a sentence about the possible faults that the search does not use."""
-    if runs and (left_out := [fault for fault in plan.possible_faults() if plan.subject.allowed(fault, {}) is None]):
-        used = {fault for run in runs for fault in run.faults}
-        key = "faults" if "faults" in plan.subject.entry else "survives"
-        if names := ", ".join(fault for fault in left_out if fault not in used):
-            yield f"Faults that the search leaves out: {names}. To add one, list it under `{key}`."
 
 
 def describe_ballast(plan: Plan, state: SearchState, subject: int) -> Iterator[str]:

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
 
+from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.diagnosis.acceptance.run import RunAcceptance
 from rashomon.harness.diagnosis.checked_models import decided_model
 from rashomon.harness.diagnosis.consistency import TableBuilder, tables_of_runs
 from rashomon.harness.history.counts import FAULTS, Counts
 from rashomon.harness.outcome import ExecutedRun
-from rashomon.harness.run_result import Damage, RunGuarantees
+from rashomon.harness.report.page import report_page
+from rashomon.harness.report.run_directory import read_run_directory
+from rashomon.harness.run_result import Damage, RunGuarantees, RunResult
 from tests.support.consistency_tables import table_of, tally_of
 from tests.support.staged_runs import READS, RECOVERY, WRITES, with_data
 
@@ -139,3 +144,30 @@ def test_a_run_names_the_model_that_it_has_checked(checker, model):
 def test_a_lost_write_contradicts_linearizability():
     answer = table_of(crashed("linearizable", None).guarantees()).answer
     assert answer == "Not linearizable: a write was lost after a crash."
+
+
+@pytest.mark.parametrize(("value", "opening"), [(1, "apart from the accepted findings, all "), (2, "all ")])
+def test_the_sentence_of_a_checker_mentions_accepted_findings(value, opening):
+    run = with_data(accept=[{"stale_seconds": 5, "reason": "The copies lag."}])
+    run.send("write", "a", 2)
+    run.read("a", value, "n2")
+    run.finish({"a": 2})
+    acceptance = RunAcceptance(run.spec, run.events, list)
+    first, *others = run_checkers(make_checkers(run.spec), run.events, check_options(run.spec), acceptance)
+    assert first.verdict == "valid" and first.sentence.startswith(opening)
+    assert not [check for check in others if "accepted" in check.sentence]
+
+
+@pytest.mark.parametrize(
+    ("verdict", "damage", "html"),
+    [
+        ("valid", [], "<h1>Linearizable in 1 run: "),
+        ("violation", [LOSS], 'violation">Not linearizable: a write was lost'),
+    ],
+)
+def test_the_page_of_a_run_opens_with_the_answer(tmp_path, verdict, damage, html):
+    result = RunResult(tmp_path, verdict=verdict, guarantees=replace(RUN, damage=damage))
+    (tmp_path / "results.json").write_text(json.dumps(result.as_json()))
+    (tmp_path / "history.jsonl").touch()
+    page, _ = report_page(read_run_directory(tmp_path))
+    assert html in page.partition("</header>")[0]

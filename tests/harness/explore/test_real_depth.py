@@ -1,4 +1,4 @@
-"""Long faults, kinds of value, the load and the coverage of a search on real replicas. No replicas are started."""
+"""Long faults, kinds of value and the load of a search on real replicas. No replicas are started."""
 
 from __future__ import annotations
 
@@ -8,14 +8,11 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import TypeAdapter
 
-from rashomon.cli.output.real_coverage import describe_changed_values, describe_left_out, describe_unused_faults
+from rashomon.cli.output.real_coverage import describe_changed_values, describe_left_out
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.load import is_overwhelmed
-from rashomon.harness.explore.real.outcomes import measure_coverage
 from rashomon.harness.explore.real.saved_choices import fit_choice
-from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING, Acceptance, learn_acceptance
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads.value_kinds import value_of_kind
 from tests.harness.explore.test_real_search import (  # noqa: F401
@@ -238,14 +235,6 @@ def test_later_runs_have_fewer_clients_once_the_cluster_was_overwhelmed(tmp_path
     assert {case.clients.concurrency for case in first_pass(search)} == {10}
 
 
-def test_only_faults_with_a_measured_effect_count_as_covered():
-    injections = [
-        RecordedInjection(1, "kill", SECOND, healing_at=3 * SECOND, proof="verified"),
-        RecordedInjection(2, "pause", 0, healing_at=9 * SECOND, proof="ineffective"),
-    ]
-    assert measure_coverage(injections) == RunCoverage(faults=["kill"])
-
-
 def test_the_summary_names_only_the_values_that_were_acknowledged_and_changed(tmp_path):
     plan = search_of(describe(tmp_path)).plans[0]
     plan.learned.values["register"] = {"unicode": "accepted", "64-kib": "refused"}
@@ -253,15 +242,6 @@ def test_the_summary_names_only_the_values_that_were_acknowledged_and_changed(tm
     plan.learned.values["register"]["large-integers"] = "changed"
     (sentence,) = describe_changed_values(plan)
     assert sentence.startswith("mine acknowledged large integers, but never returned them unchanged")
-
-
-def test_the_summary_names_the_faults_that_are_left_out(tmp_path):
-    runs = [
-        RunCoverage(faults=["kill", "partition"]),
-        RunCoverage(faults=["pause"]),
-    ]
-    (unused,) = describe_unused_faults(search_of(describe(tmp_path)).plans[0], runs)
-    assert "clock" in unused and "`survives`" in unused and "kill" not in unused and "upgrade" not in unused
 
 
 def test_a_resumed_test_of_values_still_checks_no_model(tmp_path):

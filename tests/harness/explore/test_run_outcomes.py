@@ -19,7 +19,6 @@ from rashomon.harness.explore.real.outcomes import (
     discount_own_clients,
     outcome_of,
 )
-from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial, UnfinishedFlow
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FlowEnd, FlowPlan, UnfinishedRecording, flow_event
@@ -89,7 +88,7 @@ def test_a_violation_keeps_its_damage_and_the_sentences_of_its_findings(outcome_
     assert (outcome.anomalies, outcome.guarantees) == (fields["anomalies"], fields["guarantees"])
     assert outcome.sentences == {0: LOSS.sentence, 1: STALE.sentence}
     assert (outcome.operations, outcome.failover_seconds) == (32, None)  # no replica has taken over
-    assert (outcome.coverage, outcome.has_doubts, outcome.was_interrupted) == (None, False, False)
+    assert (outcome.has_doubts, outcome.was_interrupted) == (False, False)
 
 
 def test_a_doubt_is_kept_with_the_reason_for_setting_the_run_aside(outcome_after):
@@ -181,13 +180,6 @@ def test_the_overhead_is_the_time_beyond_the_planned_duration(outcome_after, tot
     assert outcome_after(seconds=Durations(total=total)).overhead_seconds == overhead
 
 
-def test_the_coverage_counts_the_writes_during_a_fault(outcome_after):
-    fields = {"events": operation("write", 3) + operation("read", 4), "injections": [injection("kill")]}
-    coverage = RunCoverage(faults=["kill"], longest_fault_seconds=3)
-    assert outcome_after(KILL_ONE, **fields, audit=["malformed"]).coverage == coverage
-    assert outcome_after(KILL_ONE, **fields).coverage == coverage.model_copy(update={"writes_during_fault": 1})
-
-
 @pytest.mark.parametrize(
     ("f", "fault_second", "is_overloaded"), [("write", 9, True), ("write", 0, False), ("read", 9, False)]
 )
@@ -207,12 +199,6 @@ def test_a_test_of_values_learns_how_they_are_treated(outcome_after, anomalies, 
     assert (
         outcome_after(purpose="values", events=events, anomalies=anomalies).acceptance["large-integers"] == acceptance
     )
-
-
-def test_a_run_without_a_model_covers_nothing(outcome_after):
-    choice = choice_of(is_value_test=True)
-    assert outcome_after(choice=choice, injections=[injection("kill")]).coverage == RunCoverage()
-    assert outcome_after(choice=choice, verdict="unknown").coverage is None
 
 
 def test_a_run_with_steps_says_how_many_no_request_reached(outcome_after):

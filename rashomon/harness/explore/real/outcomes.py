@@ -24,12 +24,10 @@ from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.point_suspects import suspects_of
 from rashomon.harness.explore.real.stages import expected_seconds
-from rashomon.harness.explore.real.state import RunCoverage
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
 from rashomon.harness.history.ballast import BallastRecord, is_ballast_key
 from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.history.point_coverage import PointCoverage
@@ -73,7 +71,6 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         allowances=needed_allowances(case, result),
         was_interrupted=result.interrupted,
         injections=len(result.injections),
-        coverage=measure_coverage(result.injections) if result.verdict == "valid" else None,
     )
     history = SavedHistory(result.directory / "history.jsonl")
     if case.ballast_mib:
@@ -114,21 +111,17 @@ def _proved_damage(result: RunResult) -> Damage | None:
     return None
 
 
-def measure_coverage(injections: Sequence[RecordedInjection]) -> RunCoverage:
-    return RunCoverage(faults=sorted({injection.fault for injection in injections if injection.proof == "verified"}))
-
-
 def _with_measurements(
     outcome: RunOutcome, trial: Trial, case: RunSpec, result: RunResult, history: SavedHistory
 ) -> RunOutcome:
-    """Add what later runs adapt to, and what the summary of the search needs."""
+    """Add what later runs adapt to."""
     paired = pair_events(history)
     operations = paired.with_failed()
     if trial.purpose == "values":
         has_failed = not {CRASHED, NO_PROGRESS}.isdisjoint(result.anomalies)
         return replace(outcome, acceptance=learn_acceptance(operations, has_failed, result.verdict == "violation"))
     if trial.choice.is_value_test:  # nothing has checked its values
-        return replace(outcome, coverage=outcome.coverage and RunCoverage())
+        return outcome
     is_read = WORKLOADS[case.workload.name].is_read
     writes = [
         operation

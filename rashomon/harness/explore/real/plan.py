@@ -48,7 +48,7 @@ from rashomon.harness.explore.real.variants import (
     lasting_for_failover,
     with_readers,
 )
-from rashomon.harness.fault_catalog import FAULTS, fault_traits
+from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.request_steps import Exchange
 from rashomon.harness.systems.measured import stored_times
 from rashomon.harness.workloads import WORKLOADS
@@ -148,18 +148,6 @@ class Plan:
         for role in self.missing_roles if name in self._patterns else ():
             name = name.replace(_PHRASE_BY_ROLE[role], "a replica")
         return name
-
-    def possible_faults(self) -> list[str]:
-        """Return the faults that work with this system on this machine, whether or not the search may use them."""
-        choices = [self.without_faults(workload) for workload in self.subject.workloads]
-        return [
-            fault
-            for fault in FAULTS
-            if not all(
-                self.subject.why_impossible(choice.with_faults(fault, [{fault: {"at_seconds": [1]}}]))
-                for choice in choices
-            )
-        ]
 
     def workloads_with_varied_values(self) -> list[str]:
         """Return the workloads whose values the search chooses."""

@@ -68,7 +68,7 @@ class Search(Scheduler):
             learned.has_leader = outcome.guarantees.leaders == [LEADER]
             self._plan_again(trial.subject)
         state.reached_points = sorted({*state.reached_points, *outcome.points.reached})
-        names = ("verdict", "reason", "folder", "overhead_seconds", "coverage", "guarantees", "doubted")
+        names = ("verdict", "reason", "folder", "overhead_seconds", "guarantees", "doubted")
         outcome_fields = {name: getattr(outcome, name) for name in names}
         outcome_fields["anomalies"] = outcome.confirmed_anomalies
         outcome_fields["patterns"] = [tried.words for tried in tried_patterns(trial, outcome)]

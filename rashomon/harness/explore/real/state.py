@@ -68,13 +68,6 @@ Purpose = Literal[
 ]
 
 
-class RunCoverage(BaseModel):
-    """What a valid run has tested."""
-
-    faults: list[str] = []
-    """The names of the faults whose effect was measured."""
-
-
 class Learned(BaseModel):
     """What the measurement and the runs so far have shown about a system, and later runs adapt to."""
 
@@ -132,8 +125,6 @@ class Run(BaseModel):
     """The reason for disregarding the run if it has no verdict, or None. Earlier versions did not store it."""
     overhead_seconds: float | None = Field(default=None, ge=0, le=1e9)
     """The time that the run took beyond its expected working phase: mostly for the start, the final reads and the checks."""
-    coverage: RunCoverage | None = None
-    """None unless the run is valid. Earlier versions did not store it."""
     guarantees: RunGuarantees | None = None
     findings: list[int] = []
     """The indexes of the findings that the run showed, except those of flows. Earlier versions did not store them."""

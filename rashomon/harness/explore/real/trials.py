@@ -11,7 +11,7 @@ from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.diagnosis.explanation.request_steps import StepFinding
 from rashomon.harness.explore.real.choice import Allowances, RunChoice
 from rashomon.harness.explore.real.point_suspects import Suspects
-from rashomon.harness.explore.real.state import Purpose, RunCoverage
+from rashomon.harness.explore.real.state import Purpose
 from rashomon.harness.explore.real.trigger_events import TriggerKey
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.ballast import BallastRecord
@@ -142,7 +142,6 @@ class RunOutcome:
     """The number of faults that the run injected before it ended."""
     suspected_injections: Mapping[int, list[int]] = field(default_factory=dict)
     """The numbers of the faults that can explain each of the findings in `sentences`, if the run had several stages."""
-    coverage: RunCoverage | None = None
     acceptance: dict[ValueKind, Acceptance] = field(default_factory=dict)
     """How the system has treated each kind of value, if the run's purpose is `values`."""
     set_aside: SetAside | None = None
