@@ -80,12 +80,12 @@ def print_crash_evidence(out: Console, finding: Finding, run_directory: Path, in
     """Print the partly written files before a finding, and where the replicas' files are kept."""
     if (crash := finding.crash) is None:
         return
-    paths = [run_directory / files.path for files in crash.kept if files.path]
+    paths = [run_directory / (files.archive or Path(files.path).parent) for files in crash.kept if files.path]
     problems = [remark for files in crash.kept if not files.path for remark in files.remarks]
     for sentence in (*crash.states, *problems[:1]):
         print_indented(out, f"{indent}{escape(sentence)}", f"{indent}  ")
     if paths:
-        print_plain(out, f"{indent}files before the restart: {paths[0].parent if paths[1:] else paths[0]}")
+        print_plain(out, f"{indent}files before the restart: {paths[0]}")
 
 
 def print_path(out: Console, finding: Finding, indent: str, after: str) -> None:

@@ -152,11 +152,13 @@ class KeptFiles:
     kill: int
     """The number of the fault."""
     path: str = ""
-    """Their directory within the run directory. Empty if they could not be kept."""
+    """Their directory within `archive`, or else within the run directory. Empty if they could not be kept."""
     command: str = ""
     """The shell script that starts the replica in that directory."""
     remarks: list[str] = field(default_factory=list)
     """Sentences on how the files differ from the originals, or on why they were not kept."""
+    archive: str = field(default="", kw_only=True)
+    """The tar file in the run directory that contains `path`."""
 
 
 @dataclass(frozen=True)

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import math
-import shutil
-from collections.abc import Sequence
+import tarfile
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from functools import cache, partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from rashomon.harness.checkers.result import CheckResult, CrashEvidence, Finding, KeptFiles
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
@@ -17,6 +20,8 @@ from rashomon.harness.text import list_first
 from rashomon.secrets.redact import redact
 
 _DIRECTORY = "crashes"
+_PACKED = "crashes.tar.gz"
+"""One archive, because a replica chooses the names of its files, and a CI server rejects names such as `localhost:8000`."""
 _MAX_STATES = 4
 _MAX_ENTRIES = 2
 
@@ -25,13 +30,29 @@ def with_crash_evidence(
     checks: Sequence[CheckResult], faults: Sequence[RecordedInjection], archive: RestartArchive, directory: Path
 ) -> list[CheckResult]:
     """Return the checks with evidence for their findings. Files are kept only for the first of each anomaly and cause."""
-    kinds: set[tuple[str, str]] = set()
-    saved: dict[tuple[int, str], KeptFiles | None] = {}
+    try:
+        with TemporaryDirectory() as temporary:
+            explained = _with_evidence(checks, faults, archive, cache(partial(_save, archive, Path(temporary))))
+            if (unpacked := Path(temporary, _DIRECTORY)).exists():
+                (directory / _PACKED).touch(0o600)
+                with tarfile.open(directory / _PACKED, "w:gz", compresslevel=1) as packed:
+                    packed.add(unpacked, _DIRECTORY)
+        return explained
+    except OSError as error:
+        with suppress(OSError):
+            (directory / _PACKED).unlink()  # the results may need the space
+        return _with_evidence(
+            checks, faults, archive, partial(_not_kept, f"they could not be written ({error.strerror})")
+        )
 
-    def keep(kill: int, replica: str) -> KeptFiles | None:
-        if (kill, replica) not in saved:
-            saved[kill, replica] = _save(archive, kill, replica, directory)
-        return saved[kill, replica]
+
+def _with_evidence(
+    checks: Sequence[CheckResult],
+    faults: Sequence[RecordedInjection],
+    archive: RestartArchive,
+    keep: Callable[[int, str], KeptFiles],
+) -> list[CheckResult]:
+    kinds: set[tuple[str, str]] = set()
 
     def with_evidence(finding: Finding) -> Finding:
         if not (finding.operations or finding.anomaly in (CRASHED, NO_PROGRESS)):
@@ -39,7 +60,7 @@ def with_crash_evidence(
         outages = _Outages(finding, faults)
         kind = finding.anomaly, finding.explanation.cause_kind if finding.explanation else ""
         restarts = [] if kind in kinds else outages.restarts(archive)
-        kept = [files for restart in restarts if (files := keep(*restart))]
+        kept = [keep(*restart) for restart in restarts if archive.get(*restart)]
         if kept:
             kinds.add(kind)
         states = [*outages.describe_partial_files(), *outages.describe_direct_writes(), *outages.describe_entries()]
@@ -114,15 +135,15 @@ class _Outages:
         return sentences[:1]
 
 
-def _save(archive: RestartArchive, kill: int, replica: str, directory: Path) -> KeptFiles | None:
-    if (files := archive.get(kill, replica)) is None:
-        return None
+def _save(archive: RestartArchive, directory: Path, kill: int, replica: str) -> KeptFiles:
+    files = archive.get(kill, replica)
+    assert files is not None
+    if files.problem:
+        return _not_kept(files.problem, kill, replica)
     name = f"{_DIRECTORY}/{kill}-{replica}"
-    if not (problem := files.problem):
-        try:
-            (directory / _DIRECTORY).mkdir(0o700, exist_ok=True)
-            return KeptFiles(replica, kill, name, redact(files.command), files.save(directory / name))
-        except OSError as error:
-            shutil.rmtree(directory / name, ignore_errors=True)  # the results may need the space
-            problem = f"they could not be written ({error.strerror})"
+    (directory / _DIRECTORY).mkdir(0o700, exist_ok=True)
+    return KeptFiles(replica, kill, name, redact(files.command), files.save(directory / name), archive=_PACKED)
+
+
+def _not_kept(problem: str, kill: int, replica: str) -> KeptFiles:
     return KeptFiles(replica, kill, remarks=[f"The files of {replica} after fault #{kill} were not kept: {problem}."])

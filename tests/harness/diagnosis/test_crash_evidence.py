@@ -45,6 +45,10 @@ class KilledReplica:
         check = CheckResult(finding.checker, "violation", "", [finding])
         return with_crash_evidence([check], self.faults, self.archive, self.run)[0].findings[0].crash
 
+    def unpacked(self, kept):
+        subprocess.run(["tar", "xzf", kept.archive], cwd=self.run, check=True)
+        return self.run / kept.path
+
 
 @pytest.fixture
 def replica(tmp_path):
@@ -63,10 +67,10 @@ def test_a_failed_start_keeps_the_files_of_its_restart_and_a_working_command(rep
     replica.kill(content)
     (replica.folder / "log").write_text("repaired")
     (kept,) = replica.evidence().kept
-    directory = replica.run / kept.path
+    directory = replica.unpacked(kept)
     assert subprocess.check_output(["sh", "-c", kept.command], cwd=directory) == b"n1 $x'\n" + content
     assert sorted(path.name for path in directory.iterdir()) == ["empty", "log"]
-    assert directory.parent.stat().st_mode & 0o077 == 0
+    assert directory.parent.stat().st_mode & 0o077 == (replica.run / kept.archive).stat().st_mode & 0o077 == 0
     assert kept.remarks == snapshot(["Symbolic links are left out: link."])
 
 
@@ -107,7 +111,7 @@ def test_a_torn_file_that_has_replaced_another_is_not_blamed_on_ext4(replica):
 def test_a_finding_that_follows_no_kill_keeps_nothing(replica, finding):
     replica.kill(b"a", left="zeros", start=1, end=2)
     assert replica.evidence(finding) is None
-    assert not (replica.run / "crashes").exists()
+    assert not list(replica.run.glob("crashes*"))
 
 
 @pytest.mark.parametrize("limit", ["MAX_BYTES", "MAX_TOTAL_BYTES"])
@@ -127,7 +131,7 @@ def test_the_mount_points_in_a_private_tmp_are_not_kept(replica):
     replica.programs = replace(replica.programs, temporary=temporary)
     replica.kill(b"a")
     (kept,) = replica.evidence().kept
-    assert [path.name for path in (replica.run / kept.path / "_outside/tmp").iterdir()] == ["data"]
+    assert [path.name for path in (replica.unpacked(kept) / "_outside/tmp").iterdir()] == ["data"]
 
 
 def test_secrets_are_overwritten_without_moving_other_bytes(replica, monkeypatch):
@@ -137,7 +141,7 @@ def test_secrets_are_overwritten_without_moving_other_bytes(replica, monkeypatch
     replica.programs = Programs({"run": ["serve hunter2hunter"]}, variables, replica.folder)
     replica.kill(b"\xffhunter2hunter\xfe")
     (kept,) = replica.evidence().kept
-    assert (replica.run / kept.path / "log").read_bytes() == b"\xff*************\xfe"
+    assert (replica.unpacked(kept) / "log").read_bytes() == b"\xff*************\xfe"
     assert kept.command == "export password='***' HERE=~/'a b'\nserve ***"
     assert kept.remarks == snapshot(["Secrets in log are overwritten with `*`, which can break a checksum."])
 
@@ -148,7 +152,7 @@ def test_the_files_of_a_start_line_are_relative_to_its_project_and_its_variables
     (replica.folder / "private/project/data").touch()
     replica.kill(b"a")
     (kept,) = replica.evidence().kept
-    directory = replica.run / kept.path
+    directory = replica.unpacked(kept)
     assert {str(path.relative_to(directory)) for path in directory.rglob("*")} == {"data", "_outside", "_outside/log"}
     assert "export" not in kept.command
 
@@ -206,12 +210,20 @@ def test_four_partly_written_files_are_described(replica, count, last):
 
 def test_files_that_cannot_be_written_leave_a_remark(replica):
     replica.kill(b"a")
-    (replica.run / "crashes").write_text("in the way")
-    remark = "The files of n1 after fault #1 were not kept: they could not be written (File exists)."
+    (replica.run / "crashes.tar.gz").mkdir()
+    remark = "The files of n1 after fault #1 were not kept: they could not be written (Is a directory)."
     assert replica.evidence().kept == [KeptFiles("n1", 1, remarks=[remark])]
 
 
 def test_kept_files_name_their_replica_and_their_kill(replica):
     replica.kill(b"a")
     (kept,) = replica.evidence().kept
-    assert replace(kept, command="") == KeptFiles("n1", 1, "crashes/1-n1")
+    assert replace(kept, command="") == KeptFiles("n1", 1, "crashes/1-n1", archive="crashes.tar.gz")
+
+
+def test_the_names_of_a_replica_s_files_are_only_inside_the_archive(replica):
+    (replica.folder / "localhost:8000.state").write_text("state")
+    replica.kill(b"a")
+    (kept,) = replica.evidence().kept
+    assert sorted(path.name for path in replica.run.iterdir()) == ["crashes.tar.gz", "n1"]
+    assert (replica.unpacked(kept) / "localhost:8000.state").read_text() == "state"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+import tarfile
 
 import pytest
 
@@ -86,7 +87,8 @@ def test_a_stop_that_ends_as_a_kill_is_a_crash(tmp_path):
     results = run(tmp_path, "ignores forgets", faults=[stop_at(3)])
     assert results["guarantees"]["damage"][0]["faults"] == ["crash"]
     assert results["faults"]["ineffective"] == 0
-    assert list(tmp_path.rglob("crashes/1-n1/journal"))
+    with tarfile.open(next(tmp_path.rglob("crashes.tar.gz"))) as archive:
+        assert "crashes/1-n1/journal" in archive.getnames()
 
 
 def test_ballast_that_a_single_replica_loses_is_a_lost_write(tmp_path):
