@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from posixpath import join
 
 from rashomon.harness.diagnosis.consistency import ConsistencyTable, tables_of_runs
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.report.index import describe_campaign, latest_runs
 from rashomon.home.entry import ExploredCase, ResultEntry, directory_url
 from rashomon.home.findings import FindingMark, FindingTracker
@@ -101,9 +101,7 @@ class Overview:
 
     def _campaigns(self) -> dict[str, CampaignState]:
         """Return the campaigns by path, the most recently active first. An exploration stands for its saved runs."""
-        entries_by_campaign: dict[str, list[ResultEntry]] = defaultdict(list)
-        for entry in self.entries:
-            entries_by_campaign[entry.campaign].append(entry)
+        entries_by_campaign = grouped(self.entries, lambda entry: entry.campaign)
         return {
             path: CampaignState(
                 path, entries, latest_runs(entry for entry in entries if entry.path not in self.explorations_by_run)

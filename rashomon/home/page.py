@@ -10,6 +10,7 @@ from functools import cached_property
 from itertools import groupby
 from typing import Any, NamedTuple
 
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.text import counted
 from rashomon.home.entry import ResultEntry, directory_url
@@ -125,9 +126,7 @@ class HomePage:
         return [EntryGroup(day, list(entries)) for day, entries in groupby(shown, title)]
 
     def _campaign_groups(self) -> list[EntryGroup]:
-        entries_by_campaign: dict[str, list[ResultEntry]] = {}
-        for entry in self.entries:
-            entries_by_campaign.setdefault(entry.campaign, []).append(entry)
+        entries_by_campaign = grouped(self.entries, lambda entry: entry.campaign)
         return [
             EntryGroup(
                 path or self.directory, entries[:_ENTRIES_PER_CAMPAIGN], self.overview.campaigns[path], len(entries)

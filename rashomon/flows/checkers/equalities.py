@@ -22,6 +22,7 @@ from rashomon.flows.checkers.fields import (
     name_of_field,
 )
 from rashomon.flows.checkers.layout import ArrayRow, FieldValue
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.word_lists import PRIMARY_KEY
 
 _LONG = 8
@@ -72,9 +73,9 @@ class Equalities:
         columns_by_record = defaultdict[FieldPath, set[str]](set)
         for path in all_paths:
             columns_by_record[path[:-1]].add(path[-1])
-        paths_by_column = defaultdict[object, list[FieldPath]](list)
-        for path in self._domains:
-            paths_by_column[_column_of(path), path[-1], frozenset(columns_by_record[path[:-1]])].append(path)
+        paths_by_column = grouped(
+            self._domains, lambda path: (_column_of(path), path[-1], frozenset(columns_by_record[path[:-1]]))
+        )
         for paths in paths_by_column.values():
             values = [{value for _, value in self._values[path]} for path in paths]
             may_be_separate_sequences = len(set().union(*values)) < sum(map(len, values))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from functools import partial
 from itertools import chain, zip_longest
@@ -26,6 +25,7 @@ from rashomon.flows.checkers.harm import harm_of_field
 from rashomon.flows.checkers.serial import Deviation, SerialModel
 from rashomon.harness.history.flow_trials import FlowTrial
 from rashomon.harness.history.flow_values import CHANGE
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import shorten
 
@@ -48,9 +48,7 @@ def rows_of_proof(model: SerialModel, proof: Deviation) -> list[TableRow]:
 
 def worst_fields(model: SerialModel, deviation: Deviation) -> tuple[FieldPath, ...]:
     """Return the damaged fields, the worst first. Only the first rows are printed, so equally bad tables take turns."""
-    paths_by_table = defaultdict[FieldPath, list[FieldPath]](list)
-    for path in filter(None, model.damage(deviation).values()):
-        paths_by_table[path[:2]].append(path)
+    paths_by_table = grouped(filter(None, model.damage(deviation).values()), lambda path: path[:2])
     in_turns = filter(None, chain(*zip_longest(*paths_by_table.values())))
     return tuple(sorted(in_turns, key=partial(harm_of_field, model, deviation)))
 

@@ -8,8 +8,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from rashomon.flows.database.journal import MIN_DISTINCT_ID, ObservedTable, Row, RowChange
+from rashomon.flows.database.journal import MIN_DISTINCT_ID, Row, RowChange
 from rashomon.flows.database.value_changes import TrialPeriod, changes_of_row, replaced_values
+from rashomon.harness.history.operations import grouped
 
 
 @dataclass
@@ -30,9 +31,7 @@ def net_change(
     Which rows are listed must not depend on the previous trial. Therefore the rows that `setup` deletes are omitted. And a row
     that ends as it began is still listed if `setup` has reset it, or if it got the current time again within a second.
     """
-    changes_by_table = defaultdict[ObservedTable, list[RowChange]](list)
-    for change in changes:
-        changes_by_table[change.table].append(change)
+    changes_by_table = grouped(changes, lambda change: change.table)
     keys = (
         change.new.get(column) for change in changes if change.new and not change.old for column in change.table.key
     )

@@ -41,7 +41,7 @@ from rashomon.harness.history.formats.results import (
     with_null_results,
 )
 from rashomon.harness.history.functions import READS, RETURNS_VALUE, TAKES_ELEMENT, UPDATES
-from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations, calls_of, end_of
+from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations, calls_of, end_of, grouped
 from rashomon.harness.history.values import canonical, show
 from rashomon.harness.text import counted
 
@@ -218,9 +218,7 @@ def doubt_initial_value(
     value = next(iter(value_by_key.values()))
     if check_from(record, value).verdict != "violation":
         return undecided(result, describe_initial_value(value))
-    operations_by_value: dict[Hashable, list[HistoryOperation]] = {}
-    for operation in record.operations:
-        operations_by_value.setdefault(canonical(value_by_key.get(operation.key)), []).append(operation)
+    operations_by_value = grouped(record.operations, lambda operation: canonical(value_by_key.get(operation.key)))
     for operations in operations_by_value.values():
         if (
             check_from(replace(record, operations=operations), value_by_key.get(operations[0].key)).verdict

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import NamedTuple
@@ -10,6 +9,7 @@ from typing import NamedTuple
 from rashomon.faults.cluster import Link
 from rashomon.harness.clusters.executables.exchanges import MAX_EXCHANGES
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
+from rashomon.harness.history.operations import grouped
 
 _MIN_SPAN_SECONDS = 0.45
 """A statement is a poll if it is sent again after this time. Work that is left from the startup comes once, or in a burst."""
@@ -29,9 +29,7 @@ class IdleMessage(NamedTuple):
 
 
 def group_idle_messages(seen: Sequence[SeenExchange]) -> dict[MessageKind, IdleMessage]:
-    exchanges_by_kind = defaultdict[MessageKind, list[SeenExchange]](list)
-    for exchange in seen:
-        exchanges_by_kind[exchange.link, exchange.statement.shape].append(exchange)
+    exchanges_by_kind = grouped(seen, lambda exchange: (exchange.link, exchange.statement.shape))
     min_span = _MIN_SPAN_SECONDS
     if len(seen) >= MAX_EXCHANGES:  # a busy loop has filled the list early
         min_span = min(min_span, seen[-1].seconds / 2)

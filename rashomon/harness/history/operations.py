@@ -31,6 +31,7 @@ from rashomon.harness.history.message_counts import MESSAGES
 from rashomon.harness.history.values import canonical, is_boolean_or_null
 
 Outcome = Literal["ok", "info", "fail"]
+_Item = TypeVar("_Item")
 _Group = TypeVar("_Group")
 
 TRANSACTION = "transaction"
@@ -432,13 +433,11 @@ def with_value(operations: Iterable[HistoryOperation], value: object) -> list[Hi
     return [operation for operation in operations if canonical(operation.value) == wanted]
 
 
-def grouped(
-    operations: Iterable[HistoryOperation], key: Callable[[HistoryOperation], _Group]
-) -> defaultdict[_Group, list[HistoryOperation]]:
-    """Group operations by a function, and keep their order."""
+def grouped(items: Iterable[_Item], key: Callable[[_Item], _Group]) -> defaultdict[_Group, list[_Item]]:
+    """Group operations or other items by a function, and keep their order."""
     groups = defaultdict(list)
-    for operation in operations:
-        groups[key(operation)].append(operation)
+    for item in items:
+        groups[key(item)].append(item)
     return groups
 
 

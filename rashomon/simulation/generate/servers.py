@@ -18,6 +18,7 @@ from rashomon.harness.campaign.load import campaign_entries
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
@@ -51,9 +52,7 @@ def server_entries(campaign: Path) -> list[Entry]:
 def explored_cases(entry: Entry, chosen: Sequence[RunSpec]) -> list[ExploredServers]:
     """Return a case for each workload among the `chosen` cases of an entry."""
     cases = [case for case in load_entry(entry) if case in chosen]
-    by_workload: dict[str, list[RunSpec]] = {}
-    for case in cases:
-        by_workload.setdefault(case.workload.name, []).append(case)
+    by_workload = grouped(cases, lambda case: case.workload.name)
     explored = []
     for first, *others in by_workload.values():
         name = without_seed(first.case)

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections import defaultdict
-from collections.abc import Hashable, Sequence
+from collections.abc import Sequence
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
@@ -12,7 +11,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import RuleChecker
 from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, successes_of
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, grouped, successes_of
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 
 
@@ -34,9 +33,9 @@ class UniqueIds(RuleModel):
 
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
         generated = successes_of(record.operations)
-        operations_by_id: dict[tuple[str, Hashable], list[HistoryOperation]] = defaultdict(list)
-        for operation in budget.checking(generated):
-            operations_by_id[operation.key, canonical(operation.result)].append(operation)
+        operations_by_id = grouped(
+            budget.checking(generated), lambda operation: (operation.key, canonical(operation.result))
+        )
         duplicates = [operations for operations in operations_by_id.values() if len(operations) > 1]
         statistics = {"ids": len(operations_by_id), "duplicate_ids": len(duplicates)}
         if not duplicates:

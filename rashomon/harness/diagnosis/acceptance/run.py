@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -39,7 +38,7 @@ from rashomon.harness.diagnosis.record import RunEvidence
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operations import HistoryOperation, in_call_order, pair_events
+from rashomon.harness.history.operations import HistoryOperation, grouped, in_call_order, pair_events
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
@@ -186,9 +185,7 @@ class RunAcceptance:
             is_read = self._is_read(operation) or operation.result is False
             guarantee = DELETES_KEPT if operation.f == DELETE else READS_CURRENT if is_read else WRITES_KEPT
             damage.append(self._damage(behavior, guarantee, *period))
-        groups: dict[tuple[str, ...], list[AcceptedDamage]] = defaultdict(list)
-        for item in damage:
-            groups[item.entry, item.guarantee, *item.faults].append(item)
+        groups = grouped(damage, lambda item: (item.entry, item.guarantee, *item.faults))
         return [add_up(groups[key]) for key in sorted(groups)]
 
     def with_behaviors(self, checks: Sequence[CheckResult]) -> list[CheckResult]:

@@ -32,7 +32,7 @@ from rashomon.harness.diagnosis.explanation.store_accesses import StoreAccesses
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCause, Traffic
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.operations import HistoryOperation, indexed, pair_events
+from rashomon.harness.history.operations import HistoryOperation, grouped, indexed, pair_events
 from rashomon.harness.history.trace import Step
 from rashomon.harness.history.values import plain_text
 
@@ -102,9 +102,7 @@ def _explainable(checks: Sequence[CheckResult]) -> list[Finding]:
 
 def _alternate_anomalies(findings: Iterable[Finding]) -> list[Finding]:
     """Order findings so that the anomalies take turns. Many lost writes would otherwise leave a stale read unexplained."""
-    findings_by_anomaly: dict[str, list[Finding]] = {}
-    for finding in findings:
-        findings_by_anomaly.setdefault(finding.anomaly, []).append(finding)
+    findings_by_anomaly = grouped(findings, lambda finding: finding.anomaly)
     return [finding for turn in zip_longest(*findings_by_anomaly.values()) for finding in turn if finding is not None]
 
 

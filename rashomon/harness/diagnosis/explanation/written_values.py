@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -11,7 +11,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import READS, SETS_VALUE
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, grouped
 from rashomon.harness.history.tracers import tracers_in, written_tracer
 
 LATE_REPLY_NS = 50_000_000
@@ -42,9 +42,7 @@ class WrittenValues:
         self._resent = {
             written_tracer(event.get("f"), event.get("value")) for event in history if event.get("attempts")
         }
-        self._operations_by_key: dict[str, list[HistoryOperation]] = defaultdict(list)
-        for operation in self.operations:
-            self._operations_by_key[operation.key].append(operation)
+        self._operations_by_key = grouped(self.operations, lambda operation: operation.key)
 
     def has_key(self, data: bytes | bytearray, key: str) -> bool:
         """Return whether data contains a key, and not only a longer key of the run. In binary data, any byte may follow."""

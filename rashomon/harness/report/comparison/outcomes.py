@@ -14,7 +14,7 @@ from itertools import zip_longest
 from typing import Literal, NamedTuple
 
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.operations import TRANSACTION, grouped
 from rashomon.harness.history.values import canonical, show_steps
 from rashomon.harness.report.operations import DisplayedOperation, display_operation, pair_leniently
 from rashomon.harness.report.text import plain_text, shorten_with_length
@@ -149,7 +149,4 @@ def _pair_operations(
 
 
 def _by_process(operations: Sequence[ComparedOperation]) -> dict[str, list[ComparedOperation]]:
-    operations_by_process: dict[str, list[ComparedOperation]] = {}
-    for operation in operations:
-        operations_by_process.setdefault(operation.displayed.process, []).append(operation)
-    return operations_by_process
+    return grouped(operations, lambda operation: operation.displayed.process)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.text import counted
 from rashomon.simulation.simulator.event_loop import SECOND
 from rashomon.simulation.simulator.servers.cluster import ServerCluster
@@ -9,9 +10,7 @@ from rashomon.simulation.simulator.servers.cluster import ServerCluster
 
 def describe_start(cluster: ServerCluster) -> str:
     """Return a sentence with the stage of each replica. Replicas at the same stage are named together."""
-    names_by_stage: dict[str, list[str]] = {}
-    for name in cluster.replicas:
-        names_by_stage.setdefault(_stage(cluster, name), []).append(name)
+    names_by_stage = grouped(cluster.replicas, lambda name: _stage(cluster, name))
     stages = "; ".join(f"{', '.join(names)} {stage}" for stage, names in names_by_stage.items())
     return f"After {cluster.world.loop.now / SECOND:.0f} s of virtual time, {stages}"
 
