@@ -52,7 +52,7 @@ def analysis_page(analysis: Analysis) -> str:
         if name in anchors:
             return f"#{anchors[name]}"
         run = find_run(analysis.directory, name)
-        return run and f"../{quote(run.name)}/report.html"
+        return f"../{quote(run.name)}/report.html" if run else None
 
     values = {
         "policy": Markup(policy(analysis_script())),

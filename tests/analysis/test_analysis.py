@@ -105,7 +105,8 @@ def test_only_faults_with_a_counted_effect_were_injected(staged, uncounted_runs,
     faults = [{"number": 1, "kind": "network", "had_effect": True}, {"number": 2, "kind": "pause", "had_effect": False}]
     path.write_text(json.dumps({**json.loads(path.read_text()), "counts": {"faults": faults}}))
     for _ in range(uncounted_runs):
-        staged.add_valid_run()
+        path = staged.add_valid_run() / "results.json"
+        path.write_text(json.dumps({**json.loads(path.read_text()), "counts": None}))
     assert str(opening_paragraphs(staged.analyze())[0]).endswith(f" {subject} injected network faults (1).")
 
 
@@ -173,9 +174,8 @@ def test_two_settings_are_compared(tmp_path):
     analysis = staged.analyze()
     assert str(opening_paragraphs(analysis)[-1]) == "The results differ in whether reads are current under crashes."
     page = analysis_page(analysis)
-    assert (
-        len(re.findall(r'<td data-name="reads are current" class="differs">', page)) == 4
-    )  # with and without evidence
+    assert re.findall(r'<p class="answer (\w+)">', page) == ["violation", "valid"]
+    assert re.findall(r'<td data-name="crash" data-state="(\w+)">', page) == ["violated", "held"]
     assert all(system.availability.kinds == ["crash"] for system in analysis.systems)
 
 
