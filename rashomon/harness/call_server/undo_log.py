@@ -7,7 +7,7 @@ import os
 import stat
 import time
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -101,12 +101,12 @@ class UndoLog:
         self._entries: dict[Identity, _Entry] = {}
         self._closed: dict[Identity, _Entry] = {}
         """The synced files whose descriptors have been closed. Only their calls are still of interest."""
-        self._taken: list[_Entry] = []
+        self._held = ExitStack()
+        """Closes the descriptors that have to stay valid until `clear`."""
         self._direct: set[_Entry] = set()
         """The files whose direct writes wait in the disk's cache, which a sync of any file flushes."""
         self._entry_log = EntryLog()
-        self._namespaces: dict[int, tuple[int, int]] = {}
-        """Descriptors of the replica's mount namespaces and their roots. The paths of its files would be lost with them."""
+        self._root_by_namespace: dict[int, str] = {}
         self._last_call_at = self._pruned_at = 0.0
         self._open_after_pruning = 0
 
@@ -164,9 +164,11 @@ class UndoLog:
 
     def _hold_root(self, tid: int) -> str:
         """Return a link to a thread's root directory, through which its mounts can be reached after it has ended."""
-        if (namespace := os.stat(link := f"/proc/{tid}/ns/mnt").st_ino) not in self._namespaces:
-            self._namespaces[namespace] = os.open(link, os.O_RDONLY), os.open(f"/proc/{tid}/root", os.O_PATH)
-        return path_of(self._namespaces[namespace][1])
+        if (namespace := os.stat(link := f"/proc/{tid}/ns/mnt").st_ino) not in self._root_by_namespace:
+            self._held.callback(os.close, os.open(link, os.O_RDONLY))  # the paths of its files would be lost with it
+            self._held.callback(os.close, root := os.open(f"/proc/{tid}/root", os.O_PATH))
+            self._root_by_namespace[namespace] = path_of(root)
+        return self._root_by_namespace[namespace]
 
     def _changed_entry(self, call: SuspendedCall, may_be_new: bool) -> _Entry | None:
         if call.number in _TRUNCATIONS_BY_PATH:
@@ -391,10 +393,18 @@ class UndoLog:
         """
         logged = [self._describe(entry, since) for entry in self._entries.values()]
         closed = [(inode, entry.count_calls(since)) for (_, inode), entry in self._closed.items()]
-        self._taken += self._entries.values()
-        self._entries.clear()
-        self._direct.clear()
-        return self.failure, logged, closed, self._entry_log.changes()
+        changes = self._entry_log.changes()
+        self._set_aside()
+        return self.failure, logged, closed, changes
+
+    def _set_aside(self) -> None:
+        """Begin an empty log. The present files stay open until `clear`."""
+        for entry in self._entries.values():
+            self._held.callback(entry.file.close)
+        self._held.callback(self._entry_log.commit)
+        self._entry_log = EntryLog()
+        for collection in (self._entries, self._closed, self._direct):
+            collection.clear()
 
     def _describe(self, entry: _Entry, since: float) -> LoggedFile:
         entry.catch_up(caller=None)
@@ -411,14 +421,9 @@ class UndoLog:
 
     def clear(self) -> None:
         """Release all files, which then count as synced."""
-        for entry in (*self._entries.values(), *self._taken):
-            entry.file.close()
-        self._entry_log.commit()
-        for namespace, root in self._namespaces.values():
-            os.close(namespace)
-            os.close(root)
-        for collection in (self._entries, self._closed, self._taken, self._direct, self._namespaces):
-            collection.clear()
+        self._set_aside()
+        self._held.close()
+        self._root_by_namespace.clear()
         self.failure = ""
 
 

@@ -103,7 +103,8 @@ class _Restorer:
             copy_content(removed, path)
         else:
             os.mknod(path, status.st_mode, status.st_rdev)
-        os.lchown(path, status.st_uid, status.st_gid)
+        with suppress(PermissionError):  # without root, the replica can access the copy as its owner
+            os.lchown(path, status.st_uid, status.st_gid)
         if not path.is_symlink():
             shutil.copystat(removed, path)
         self._copy_by_file[identity] = self._open(path, os.O_NOFOLLOW)

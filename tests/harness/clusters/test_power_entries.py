@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import pickle
 import resource
+import sqlite3
 import subprocess
 import sys
+from contextlib import closing
 from operator import attrgetter
 from pathlib import Path
 
@@ -18,11 +20,12 @@ from rashomon.harness.clusters.disks.files import LocalFiles
 from rashomon.harness.clusters.disks.survey import Loss, ValueSearch
 from rashomon.harness.clusters.executables import private_files
 from rashomon.harness.clusters.private_views.views import PrivateViews
+from rashomon.harness.logged_files import EntryChange
 from tests.support import random_entries
 from tests.support.loop_device import ext4_after_power_loss
 from tests.support.random_entries import tree
 from tests.support.traced_replica import PRELUDE, Replica
-from tests.support.wired import require_disk_errors
+from tests.support.wired import require_disk_errors, require_networks
 
 pytestmark = pytest.mark.slow
 
@@ -93,6 +96,28 @@ def test_the_same_syncs_store_a_rename_on_ext4(tmp_path, name):
         assert (directory / "renamed").exists() == is_stored
 
 
+COMMIT = """
+import sqlite3
+database = sqlite3.connect('db', isolation_level=None)
+database.executescript('pragma {}; create table t (n); insert into t values (1); insert into t values (2)')
+_exit(0)
+"""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("setting", "rows"), [("synchronous=full", 1), ("synchronous=extra", 2), ("journal_mode=wal", 2)]
+)
+def test_sqlite_loses_its_last_commit_only_by_default_as_on_ext4(replica, tmp_path, setting, rows):
+    def count_rows(directory):
+        with closing(sqlite3.connect(directory / "db")) as database:
+            return database.execute("select count(*) from t").fetchone()[0]
+
+    replica.run(program := COMMIT.format(setting))
+    with ext4_after_power_loss(tmp_path, [sys.executable, "-ISc", PRELUDE + program]) as real:
+        assert count_rows(replica.folder) == count_rows(real) == rows
+
+
 def command(seed, *mode):
     return [sys.executable, "-IS", random_entries.__file__, str(seed), *mode]
 
@@ -131,6 +156,10 @@ def test_random_changes_leave_the_same_entries_as_on_ext4(replica, tmp_path, see
 
 ENTER_VIEW = """
 import sys; sys.path.append({modules!r}); import private_files
+if user := geteuid():
+    maps = dict(setgroups='deny', uid_map=f'0 {{user}} 1', gid_map=f'0 {{getegid()}} 1')
+    assert not libc.unshare(0x10000000)  # a user namespace
+    [write(open(f'/proc/self/{{name}}', O_WRONLY), text.encode()) for name, text in maps.items()]
 assert not libc.unshare(0x20000) and not libc.mount(None, b'/', None, 0x44000, None)  # a private mount namespace
 private_files.mount_view({view}); chdir({view}['project']); libc.syncfs(-1)
 """
@@ -138,8 +167,7 @@ private_files.mount_view({view}); chdir({view}['project']); libc.syncfs(-1)
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_changes_in_a_private_view_return_to_the_last_commit(replica, tmp_path, seed):
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
+    require_networks()
     project = prepare(tmp_path / "project", seed)
     real = tree(project)
     views = PrivateViews(tmp_path / "cluster", project, [])
@@ -210,6 +238,13 @@ def test_a_partly_written_file_implies_that_the_entries_were_stored(replica):
 def test_a_failed_sync_of_the_directory_stores_nothing(replica):
     loss = replica.run("unlink('old'); set_disk(sync_fails=True); assert libc.fsync(open('.', 0)) == -1")
     assert undone(loss) == ["delete of old"]
+
+
+def test_a_deleted_file_outlasts_a_script_that_syncs_during_the_power_loss(replica):
+    replica.execute("unlink('old')")
+    *_, (change,) = replica.server.request("take", replica="n1", since=0.0)
+    replica.execute("fsync(open('.', 0))", "n1/script")
+    assert Path(EntryChange(*change).removed).read_bytes() == OLD
 
 
 def test_a_kill_without_a_power_loss_undoes_nothing(replica):
