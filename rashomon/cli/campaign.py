@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -273,4 +274,4 @@ def _write_overview(out: Console, runner: CampaignRunner) -> None:
         print_plain(out, f"\nAll runs of this campaign: {index}")
     except Exception as error:  # the verdicts do not depend on the index page
         out.print(f"\nThe list of all runs could not be written: {type(error).__name__}: {error}", markup=False)
-    print_plain(out, f"In a browser: rashomon serve {runner.results}")
+    print_plain(out, f"In a browser: rashomon serve {shlex.quote(str(runner.results))}")

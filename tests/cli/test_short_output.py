@@ -351,3 +351,9 @@ def test_the_demo_has_a_short_report_and_ends_with_its_lesson() -> None:
     assert "multi-paxos: Linearizable in 1 run: " in report
     assert len(report.split()) <= 250
     assert output.split("\n\n")[-1].startswith("The lesson: ")
+
+
+@pytest.mark.slow
+def test_a_suggested_command_quotes_its_path() -> None:
+    output = run(f"{SIMULATED}systems: raft\nduration_seconds: 1", "--results", "my results")
+    assert "rashomon serve 'my results'" in output
