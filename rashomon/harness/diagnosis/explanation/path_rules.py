@@ -308,7 +308,8 @@ def not_received(path: WritePath) -> FoundCause | None:
         return FoundCause(f"{source} {action} {outage}", kind=NOT_RECEIVED)
     if path.lacks(source, path.read_end_ns):
         phrase = f"{source} {action if not path.heard else 'answered'} before the write had reached it"
-        if leaders := path.run.timeline.describe_rivals((path.origin, source), path.proved_ns):
+        leaders = path.run.timeline.describe_rivals((path.origin, source), path.proved_ns)
+        if leaders and path.run.timeline.may_lead(source, path.read.call_ns):
             phrase = f"{leaders}, and {phrase}"
         return FoundCause(phrase, kind=NOT_RECEIVED)
     return (
