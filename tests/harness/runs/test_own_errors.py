@@ -23,6 +23,8 @@ from rashomon.harness.systems.own_errors import INTERRUPTED_CALL, PRIVATE_FILE_E
         "Cross-device link",
         "code: EXDEV",
         "open: Read-only file system",
+        "code: EROFS",
+        pytest.param("." * (2**18 - 12) + " EXDEV", id="across two blocks"),
     ],
 )
 def test_the_error_is_found_anywhere_in_a_log(tmp_path, line):
