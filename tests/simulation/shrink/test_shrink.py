@@ -132,7 +132,9 @@ def test_minimize_leaves_out_everything_if_nothing_is_needed() -> None:
 @pytest.mark.parametrize("protocol", ["multi-paxos", "primary-backup", "raft"])
 def test_a_scenario_repeats_its_run(protocol: str) -> None:
     """Up to the phases that a scenario doesn't have: healing, recovery and final reads."""
-    original = spec(11, protocol=protocol, duration_seconds=4.5)
+    written = spec(11, protocol=protocol, duration_seconds=4.5)
+    searched = written.nemesis.model_copy(update={"allowed": sorted(written.allowed_faults)})
+    original = written.model_copy(update={"nemesis": searched})  # like a run of a search, it has no aimed reads
     simulated = simulate(original, trace=True)
     again = simulate(as_scenario(original, simulated))
     end = original.duration_seconds * 1e9
