@@ -59,9 +59,14 @@ def faulty_run_spec(
         seed=seed,
         replicas=3 + 2 * (seed % 2),
         system={"name": protocol, "options": {**FAST_OPTIONS.get(protocol, {}), **options}, "bugs": list(bugs)},
-        workload={"name": "register", "options": {"processes_per_key": 5, "odd_values": 0}},
+        workload={"name": "register", "options": {"processes_per_key": 5, "odd_values": 0, "failing_cas": 0}},
         clients={"concurrency": 5, "rate_per_second": 100, "timeout_seconds": 0.5, "attempts": 4},
-        nemesis={"name": "rough", "streams": streams},
+        # With `allowed`, as in a search, faults also hit stopped replicas, and no reads are aimed.
+        nemesis={
+            "name": "rough",
+            "streams": streams,
+            "allowed": ["kill", "partition"] if survives_partitions else ["kill"],
+        },
         simulation={
             **(LOSSY_NETWORK if survives_partitions else SLOW_NETWORK),
             "sync_ms": 2.0,
