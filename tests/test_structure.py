@@ -44,7 +44,7 @@ SPECIAL_CASES = {
     # Servers in virtual time.
     ("servers", "faults/messages.py"): 1,
     ("servers", "harness/campaign/checks.py"): 1,
-    ("servers", "harness/campaign/defaults.py"): 2,
+    ("servers", "harness/campaign/defaults.py"): 1,
     ("servers", "harness/campaign/validate.py"): 2,
     ("servers", "cli/explore.py"): 1,
     ("servers", "cli/explore_servers.py"): 1,
