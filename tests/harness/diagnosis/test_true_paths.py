@@ -18,6 +18,7 @@ from rashomon.harness.diagnosis.explanation.recorded_findings import RecordedClu
 from rashomon.harness.diagnosis.explanation.traffic import Traffic
 from rashomon.harness.diagnosis.facts import with_facts
 from rashomon.harness.history.faults import find_injections
+from rashomon.harness.history.operations import pair_events, successes_of
 from rashomon.harness.workloads import make_workload
 from rashomon.simulation.simulator.run import simulate
 from tests.support.recorded_traffic import PASSED, REPLICAS, Wire, http_request
@@ -57,11 +58,19 @@ def as_packets(messages, rng, is_plain):
     return wire.recording()
 
 
-def verify(finding, messages):
+def place_of(operation):
+    return operation["replica"], f"{operation['return'] / 1e9:.3f}"
+
+
+def verify(finding, messages, events):
     """Assert that each statement of an explanation is true, and yield its kind."""
     explanation = finding.explanation
     value, text = explanation.values[0], " ".join(explanation.facts)
     read = max((operation for operation in finding.operations if operation["type"] == "ok"), key=lambda o: o["call"])
+    named = re.match(rf"(n\d) returned \S+ at {TIME}", explanation.facts[-1])
+    if named and named.groups() != place_of(read):  # a lost write may be explained with a later read of its key
+        operations = (operation.as_json() for operation in successes_of(pair_events(events).operations))
+        read = next(other for other in operations if other["key"] == read["key"] and place_of(other) == named.groups())
     carriers = [message for message in messages if re.search(rf"\b{value}\b", json.dumps(message.body))]
 
     def arrivals(node, until=math.inf):
@@ -129,7 +138,7 @@ def verified_statements(seed):
     for finding in result.findings:
         if finding.explanation and finding.explanation.facts:
             print(f"seed {seed}:", finding.explanation.cause, *finding.explanation.facts, sep="\n  ")
-            yield from verify(finding, messages)
+            yield from verify(finding, messages, simulated.events)
 
 
 @pytest.mark.slow
