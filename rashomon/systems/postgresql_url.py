@@ -6,7 +6,8 @@ import math
 import os
 import re
 import socket
-from contextlib import nullcontext, suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any
 
 import psycopg
@@ -129,14 +130,24 @@ def log_in(url: DatabaseUrl) -> DatabaseEndpoint:
 
 
 def create_table(login: Login, table: str) -> None:
-    _execute(login, f"CREATE TABLE {table} (key text PRIMARY KEY, value jsonb)")
+    """A subscriber stops at the first row of a table that it lacks, and no publication includes an unlogged table."""
+    with _transaction(login) as connection:
+        connection.execute(f"CREATE TABLE {table} (key text PRIMARY KEY, value jsonb)")
+        can_publish = connection.execute("SELECT 1 FROM pg_class WHERE relname = 'pg_publication_tables'").fetchone()
+        if (
+            can_publish
+            and connection.execute(f"SELECT 1 FROM pg_publication_tables WHERE tablename = '{table}'").fetchone()
+        ):
+            connection.execute(f"ALTER TABLE {table} SET UNLOGGED")
 
 
 def drop_table(login: Login, table: str) -> None:
-    _execute(login, f"DROP TABLE IF EXISTS {table}")
+    with _transaction(login) as connection:
+        connection.execute(f"DROP TABLE IF EXISTS {table}")
 
 
-def _execute(login: Login, statement: str) -> None:
+@contextmanager
+def _transaction(login: Login) -> Iterator[psycopg.Connection]:
     try:
         connection = _connect(login)
     except psycopg.Error as error:
@@ -145,7 +156,7 @@ def _execute(login: Login, statement: str) -> None:
         # `SET LOCAL` also keeps the setting from other users of a connection pooler.
         with connection, connection.transaction():
             connection.execute(f"SET LOCAL statement_timeout = {STATEMENT_SECONDS * 1000}")
-            connection.execute(statement)
+            yield connection
     except psycopg.Error as error:
         raise DatabaseFailure(_reason(error), is_rejection=error.sqlstate is not None) from None
 

@@ -89,6 +89,22 @@ def test_postgresql_prevents_what_is_published(postgresql, tmp_path, monkeypatch
     assert tables(postgresql) == ["kv"]
 
 
+@pytest.mark.parametrize(
+    ("published", "is_logged"), [("ALL TABLES", False), ("TABLES IN SCHEMA public", False), ("TABLE kv", True)]
+)
+def test_the_table_reaches_no_subscriber(postgresql, published, is_logged):
+    system = make_system(url(postgresql))
+    postgresql.execute(f"CREATE PUBLICATION mine FOR {published}")
+    try:
+        system.acquire_resources()
+        assert postgresql.execute("SELECT tablename FROM pg_publication_tables").fetchall() == [("kv",)]
+        is_permanent = "SELECT relpersistence = 'p' FROM pg_class WHERE relkind = 'r' AND relname ~ '^rashomon_'"
+        assert postgresql.execute(is_permanent).fetchall() == [(is_logged,)]
+    finally:
+        system.release_resources()
+        postgresql.execute("DROP PUBLICATION mine")
+
+
 def allows_write_skew_with_ignored_insert(admin):
     """Play the bug that PostgreSQL 15.18 has at serializable, and that 15.20 no longer has."""
     with psycopg.connect(url(admin, f"app:{quote(PASSWORD, safe='')}")) as first:
