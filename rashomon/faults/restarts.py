@@ -64,7 +64,7 @@ class RestartableCluster(Cluster, Protocol):
         """Change the system's options for all later starts of one replica in this run."""
 
     def runs_with(self, replica: str, options: Mapping[str, Any]) -> bool:
-        """Measure whether the replica is running, and was started with these options."""
+        """Measure whether the replica is running, and was started in a way that depends on these options."""
 
     def command_lines(self, replica: str) -> list[str]:
         """Return the command lines of the replica's running programs."""
@@ -264,7 +264,8 @@ class Upgrade(Restart):
     By default, the replicas are upgraded one at a time, so that old and new versions run side by side. Healing does not
     undo an upgrade. To test a rollback, add a second `upgrade` with the old options.
 
-    The fault is verified by reading the options from the environment of each restarted replica.
+    The fault is verified by reading the options from the environment of each restarted replica. In addition, its command
+    line must have changed, or a script that starts a replica must use a changed option.
     """
 
     name = "upgrade"
@@ -328,6 +329,8 @@ class Upgrade(Restart):
     def _remarks(self, steps: Sequence[Mapping[str, Any]]) -> str:
         is_same = bool(steps) and all(step["old_command"] == step.get("new_command") for step in steps)
         remark = "; their command lines did not change" if is_same else ""
+        if is_same and not any(step.get("has_new_options") for step in steps):
+            remark += f": use ${next(iter(self.options.to))} in the command that starts a replica"
         return remark + super()._remarks(steps)
 
 

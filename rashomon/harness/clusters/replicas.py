@@ -21,6 +21,7 @@ from rashomon.harness.systems.death import Death, describe_death, last_lines
 from rashomon.harness.systems.promotion_commands import command_of
 from rashomon.harness.systems.routers import is_backend
 from rashomon.harness.systems.system import Place, Programs, System
+from rashomon.harness.systems.upgrades import uses_option
 
 _READY_SECONDS = 20.0
 _READY_SECONDS_PER_REPLICA = 1.0  # extra time per replica, because all replicas start at once
@@ -96,6 +97,9 @@ class ReplicaSet:
         """The replicas whose exit is ignored. See `ignoring_exit`."""
         self._changed_options: dict[str, dict[str, Any]] = {}
         """For each upgraded replica, the options of the system that upgrades have changed."""
+        self._commands_at_stop: dict[str, list[str]] = {}
+        self._old_commands: dict[str, list[str] | None] = {}
+        """The command lines of each upgraded replica before its last upgrade."""
         self._options_at_start: dict[str, dict[str, Any]] = {}
         """The changed options with which each replica was last started."""
         self._working_options: list[dict[str, Any]] = [{}]
@@ -196,6 +200,7 @@ class ReplicaSet:
             if self.state(replica) != "up" or replica in self._down_on_purpose:
                 return None
             self._down_on_purpose.add(replica)
+            self._commands_at_stop[replica] = self.host.command_lines(replica)
         began = timing.monotonic()
         was_sent = False
 
@@ -212,17 +217,28 @@ class ReplicaSet:
 
     def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
         self._changed_options[replica] = {**self._changed_options.get(replica, {}), **changes}
+        self._old_commands[replica] = self._commands_at_stop.get(replica)
 
     def forget_changes(self) -> None:
         """Forget the upgrades and the promotions of an earlier run."""
         self._changed_options.clear()
+        self._old_commands.clear()
         self.promoted = ""
         self.outsiders = self.fenced = frozenset()
 
     def runs_with(self, replica: str, options: Mapping[str, Any]) -> bool:
         wanted = self.system.with_options(options).environment(self.places[replica])
         measured = self.host.environment_of(replica)
-        return all(measured.get(name) == wanted[name] for name in options)
+        if any(measured.get(name) != wanted[name] for name in options):
+            return False
+        # A variable alone proves nothing: an earlier line or `prepare` may have chosen the program.
+        return any(map(self._is_used, options)) or self.host.command_lines(replica) != self._old_commands.get(replica)
+
+    def _is_used(self, option: str) -> bool:
+        """Return whether the script that starts some replica uses an option. Without scripts, options define the containers."""
+        programs = (self.system.programs_at(self.places[replica]) for replica in self.names)
+        scripts = [command[-1] for own in programs for command in own.commands.values()]
+        return not any(scripts) or any(uses_option(script, option) for script in scripts)
 
     def change_together(self, change: Callable[[str], None], replicas: Sequence[str]) -> None:
         """Call `change` for several replicas at the same time. It may restart those that are down."""

@@ -59,7 +59,7 @@ from rashomon.harness.systems.routers import routers_of
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
 from rashomon.harness.systems.sql.description import ALL_LEVELS
 from rashomon.harness.systems.system import HARNESS, System
-from rashomon.harness.systems.upgrades import missing_program, problem_of_changes
+from rashomon.harness.systems.upgrades import missing_program, problem_of_changes, problem_of_early_use
 from rashomon.harness.text import join_names
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SPARE, Outcome
@@ -160,7 +160,9 @@ class ExternalSystem(System):
     def problem_of_upgrade(self, changes: Mapping[str, Any]) -> str | None:
         if not self.description.starts_replicas:
             return super().problem_of_upgrade(changes)
-        return problem_of_changes(self.Options, changes, self.path.name)
+        return problem_of_changes(self.Options, changes, self.path.name) or problem_of_early_use(
+            self.description, changes
+        )
 
     def missing_for_upgrade(self, changes: Mapping[str, Any]) -> str | None:
         upgraded = self.with_options(changes)

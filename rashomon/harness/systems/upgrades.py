@@ -12,10 +12,14 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from rashomon.harness.systems.description import PROGRAM_SUFFIXES
+from rashomon.harness.systems.description import PROGRAM_SUFFIXES, Description
+from rashomon.harness.systems.replica_kinds import ReplicaKind
 from rashomon.node.registry import unknown_name
+from rashomon.secrets.redact import redact
 
 _COMMENT = re.compile(r"(?:^|\s)#.*")
+_DEFINITION = re.compile(r"\(\)\s*\{|\b(function|alias) ")
+"""Matches a line that defines commands for later lines."""
 _WORD = re.compile(r"[\w./${}+-]+")
 
 
@@ -34,6 +38,28 @@ def problem_of_changes(options: type[BaseModel], changes: Mapping[str, Any], sys
         first = error.errors()[0]
         advice = ": write it in quotes" if first["type"] == "string_type" else ""
         return f"option {first['loc'][0]!r} in `to`: {first['msg']}, and not {first['input']!r}{advice}"
+    return None
+
+
+def uses_option(script: str, name: str) -> bool:
+    """Return whether a shell script expands the variable of an option."""
+    return bool(re.search(rf"\$\{{?{re.escape(name)}\b", script))
+
+
+def problem_of_early_use(description: Description, changes: Mapping[str, Any]) -> str | None:
+    """Return why an option cannot change if only scripts use it that a restart does not repeat, or None."""
+    kinds = [ReplicaKind(run=description.run, prepare=description.prepare), *description.kinds.values()]
+    repeated = [description.after_each_start, *(script for kind in kinds for script in kind.programs.values())]
+    early = [description.setup, *(kind.prepare for kind in kinds)]
+    for line in description.start:
+        (early if line.is_step and not _DEFINITION.search(line.run) else repeated).append(f"{line.run}\n{line.restart}")
+    for name in changes:
+        uses = [text.strip() for script in early for text in script.splitlines() if uses_option(text, name)]
+        if uses and not uses_option("\n".join(repeated), name):
+            return (
+                f"`{redact(uses[0])}` runs only before the first start, so a restart would keep the old {name}: use ${name} "
+                "in the command that starts a replica"
+            )
     return None
 
 

@@ -53,6 +53,19 @@ def test_only_a_mix_of_incompatible_versions_loses_writes(tmp_path, old, new, is
     assert verdict_of_checkers(results) == ("valid" if is_compatible else "violation"), results["reason"]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(("script", "is_effective"), [("chosen", False), ("start", True)])
+def test_an_upgrade_that_restarts_the_old_program_has_no_effect(tmp_path, script, is_effective):
+    (tmp_path / "start").write_text(f"exec {STORE}")
+    (tmp_path / "choose").write_text(f'echo "exec {STORE}" > $HERE/chosen')
+    system = describe(tmp_path, prepare="sh $HERE/choose", run=f"exec sh $HERE/{script}")
+    faults = {"upgrade": {"to": {"version": 3}, "at_seconds": [0.3]}}
+    _, history = run_until(tmp_path, has_worked_after_healing, systems=system, replicas=1, faults=faults)
+    (evidence,) = [event["evidence"] for event in history if event["f"] == "inject" and "evidence" in event]
+    assert evidence["effective"] is is_effective
+    assert ("use $version in the command" in evidence["detail"]) is not is_effective
+
+
 def test_the_signal_reaches_programs_below_shells_and_all_of_them_may_finish(tmp_path):
     require_disk_errors()
     system = describe(tmp_path, run={"store": f"{STORE}; sleep 0.2; echo saved", "quick": "exec sleep 600"})

@@ -20,6 +20,7 @@ http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}, write: 
 """
 RUN = "run: exec $PYTHON $HERE/store-$version.py"
 KINDS = "kinds: {broker: {run: a, replicas: 2}, controller: {run: b, clients: false}}"
+LINE = "{run: $STORE, ports: [80]}"
 COMPOSE = "compose: mine.yaml\nreplicas: [a]"
 UPGRADE = "faults: {upgrade: {to: {version: '2'}}}"
 
@@ -37,6 +38,21 @@ def load(directory, description, campaign, system="mine.yaml"):
             (RUN, "faults: upgrade", "say which options change"),
             (RUN, "faults: {upgrade: {to: {verison: '2'}}}", "did you mean 'version'?"),
             (RUN, "faults: {upgrade: {to: {version: 2.10}}}", "write it in quotes"),
+            (
+                "prepare: cp $HERE/store-$version store\nrun: ./store",
+                UPGRADE,
+                "`cp $HERE/store-$version store` runs only",
+            ),
+            (
+                f"start: [STORE=store-$version, {LINE}]",
+                UPGRADE,
+                "`STORE=store-$version` runs only before the first start",
+            ),
+            (
+                f"start: ['export PATH=/opt/${{version}}:$PATH', {LINE}]",
+                UPGRADE,
+                "use $version in the command that starts",
+            ),
             (COMPOSE, "faults: {upgrade: {to: {versio: 2}}}", "version"),
             ("addresses: ['127.0.0.1:1']", UPGRADE, "were not started by Rashomon"),
             (KINDS, "replicas: 5", "`replicas: {broker: 2, controller: 1}`"),
@@ -57,6 +73,18 @@ def load(directory, description, campaign, system="mine.yaml"):
 def test_bad_input_is_rejected_with_advice(tmp_path, description, campaign, advice):
     with pytest.raises(BadInput, match=re.escape(advice)):
         load(tmp_path, description, campaign)
+
+
+@pytest.mark.parametrize(
+    "description",
+    [
+        f"prepare: store-$version init\n{RUN}",
+        "run: exec $HERE/start.sh",
+        "start: ['serve() { store-$version; }', {run: serve, ports: [80]}]",
+    ],
+)
+def test_an_option_that_a_restart_may_use_can_be_upgraded(tmp_path, description):
+    assert load(tmp_path, description, UPGRADE)
 
 
 @pytest.mark.parametrize("cluster", ["simulated", "docker"])
