@@ -159,7 +159,7 @@ class Description(DescriptionPart):
     )
     outside_hosts: list[str] = Field(
         default=[],
-        description="The hosts outside a `compose` project whose data a test may change, as `host` or `host:port`, with "
+        description="The only outside hosts that a `compose` project can reach, as `host` or `host:port`, with "
         "`*` as a wildcard. [Other entries](compose.md#exceptions-to-isolation) allow mounts, devices and builds that "
         "could change your machine.",
     )

@@ -17,25 +17,17 @@ import threading
 import time
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from rashomon.harness.clusters.executables.host_names import HostNames
 from rashomon.harness.clusters.executables.outside_routes import divert_packets
-from rashomon.harness.clusters.executables.outside_rules import OutsideConnection, OutsideRules, is_incomplete, store_in
+from rashomon.harness.clusters.executables.outside_rules import OutsideConnection, OutsideRules
 from rashomon.harness.clusters.executables.wire import _reset
 
 CONNECTIONS = "outside connections"
 _DNS_PORT = 53
 _SYN, _RST, _ACK = 0x02, 0x04, 0x10
 _FRAGMENT_OFFSET = 0x1FFF
-
-
-@dataclass
-class _TcpStream:
-    connection: OutsideConnection
-    first_message: bytes | None
-    """The data that the program has sent so far. None once the decision is final."""
 
 
 class OutsideGuard:
@@ -47,7 +39,7 @@ class OutsideGuard:
         self._names = HostNames()
         self._network = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
         self.device = divert_packets(inside)
-        self._streams: dict[bytes, _TcpStream] = {}
+        self._streams: dict[bytes, OutsideConnection] = {}
         """The connections that programs have opened, by their target address and both ports."""
         self._files: dict[OutsideConnection, Path] = {}
 
@@ -85,21 +77,15 @@ class OutsideGuard:
         data = packet[start + (packet[start + 12] >> 4) * 4 :]
         is_first = flags & (_SYN | _ACK) == _SYN
         if is_first:
-            connection = self._by_address(packet, port)
-            self._streams[key] = _TcpStream(connection, b"" if connection.decision == "passed" else None)
-        stream = self._streams.get(key)
-        if stream is None or flags & _RST:  # without a stream, the other side has connected
+            self._streams[key] = self._by_address(packet, port)
+        connection = self._streams.get(key)
+        if connection is None or flags & _RST:  # without a stream, the other side has connected
             return True
-        if data and stream.first_message is not None:
-            _inspect(stream, stream.first_message + data)
         if data or is_first:
-            self._record(stream.connection)
-        if stream.connection.decision != "blocked":
-            return True
-        self._send(_reset(packet, start))
-        if not is_first:
-            self._send(_reset(packet, start, forward=True))
-        return False
+            self._record(connection)
+        if connection.decision == "blocked":
+            self._send(_reset(packet, start))
+        return connection.decision != "blocked"
 
     def _by_address(self, packet: bytes, port: int) -> OutsideConnection:
         address = socket.inet_ntoa(packet[16:20])
@@ -112,9 +98,3 @@ class OutsideGuard:
             self._files[connection] = draft.rename(Path(CONNECTIONS, f"{self._name}.{len(self._files)}.json"))
         now = time.time_ns()  # the kernel's own time for files lags behind
         os.utime(self._files[connection], ns=(now, now))
-
-
-def _inspect(stream: _TcpStream, message: bytes) -> None:
-    stream.first_message = message if is_incomplete(message) else None
-    if stream.first_message is None and (kind := store_in(message, stream.connection.port)):
-        stream.connection = stream.connection._replace(decision="blocked", kind=kind)

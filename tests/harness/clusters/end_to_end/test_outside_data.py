@@ -180,7 +180,7 @@ def test_a_migration_leaves_a_postgresql_on_this_machine_unchanged(tmp_path):
         code, output = run_campaign(Trial(tmp_path), "systems: app.yaml")
         assert server.run("psql", "--username=postgres", "-Atc", "TABLE notes") == "1"
     assert code == 4
-    assert f"from migrate to {HOST}:{server.port} (this machine)" in output
+    assert f"from migrate to {HOST}:{server.port}, because" in output
     assert f"add `outside_hosts: [{HOST}:{server.port}]`" in output
 
 
@@ -222,7 +222,7 @@ def test_a_run_with_a_blocked_connection_is_unknown_in_every_command(tmp_path, r
     outputs.append(trial.run("explore", str(tmp_path / "app.yaml"), "--runs", "1", "--results", str(trial.results)))
     for code, output in outputs:
         assert code == 2, output
-        assert f"from api to {HOST}:{redis.port} (this machine)" in " ".join(output.split())
+        assert f"from api to {HOST}:{redis.port}, because" in " ".join(output.split())
     assert trial.run("report", directory)[0] == 0
     assert "outside_hosts" in (trial.run_directory() / "report.html").read_text()
     assert redis.run("redis-cli", "dbsize") == "0"
@@ -244,13 +244,15 @@ def test_a_recorded_request_that_uses_an_allowed_host_is_not_valid(tmp_path, red
 
 
 @pytest.mark.long
-def test_another_host_is_reachable_unless_it_is_a_store(tmp_path):
+def test_another_host_is_reachable_only_if_it_is_listed(tmp_path):
     server = python("-c", "import time; time.sleep(300)")
     store = {"image": shop_image("REDIS_IMAGE", "redis:7"), "command": ["--port", "7000"]}
     with (
         outside_server(server, 8000, "true") as web,
         outside_server(store, 7000, "redis-cli", "-p", "7000", "ping") as redis,
-        running(describe(tmp_path, {"other": server | {"network_mode": "bridge"}})) as (cluster, _),
+        running(
+            describe(tmp_path, {"other": server | {"network_mode": "bridge"}}, outside_hosts=["web.test:8000"])
+        ) as (cluster, _),
     ):
         (network,) = cluster.host.holder("n1").addresses
         for alias, outside in {"web.test": web, "store.test": redis}.items():
@@ -273,11 +275,11 @@ def test_another_host_is_reachable_unless_it_is_a_store(tmp_path):
                 "inspect", "--format={{.NetworkSettings.Networks.bridge.IPAddress}}", redis.container
             ).strip()
             assert execute("n1", download) == "5000000"
-            assert "ConnectionResetError" in execute("n1", write.format("store.test", 7000))
-            assert "ConnectionRefusedError" in execute("n1", write.format("web.test", 5432))
-            assert "ConnectionResetError" in execute("other", write.format(address, 7000))
+            assert "ConnectionRefusedError" in execute("n1", write.format("store.test", 7000))
+            assert "ConnectionRefusedError" in execute("n1", write.format("web.test", 443))
+            assert "ConnectionRefusedError" in execute("other", write.format(address, 7000))
             execute("n1", f"print(socket.socket(type=socket.SOCK_DGRAM).sendto(b'x', ('{HOST}', {web.port})))")
-            wait_for(lambda: "this machine" in cluster.network.blocked_connections())
+            wait_for(lambda: HOST in cluster.network.blocked_connections())
             decisions = {
                 (use.service, use.connection.address): use.connection.decision for use in cluster.network.outside_uses()
             }
@@ -286,9 +288,9 @@ def test_another_host_is_reachable_unless_it_is_a_store(tmp_path):
                 docker("network", "disconnect", network, outside.container)
         assert redis.run("redis-cli", "-p", "7000", "dbsize") == "0"
     assert decisions == {
-        ("api", "web.test:8000"): "passed",
+        ("api", "web.test:8000"): "allowed",
         ("api", "store.test:7000"): "blocked",
-        ("api", "web.test:5432"): "blocked",
+        ("api", "web.test:443"): "blocked",
         ("api", f"{HOST}:{web.port}"): "blocked",
         ("other", f"{address}:7000"): "blocked",
     }
