@@ -22,6 +22,7 @@ from rashomon.cli.output.analysis_files import write_analysis
 from rashomon.cli.output.ci import (
     announce_exploration,
     campaign_name,
+    forget_removed_explorations,
     publish_blocked,
     publish_exploration,
     stored_proof,
@@ -105,7 +106,9 @@ def explore_real(
             click.echo(f"# run {number + 1}: {trial.phase}")
             click.echo(yaml.safe_dump(entry, sort_keys=False, default_flow_style=None, width=120), nl=False)
         return EXIT_AS_EXPECTED
-    announce_exploration(first.campaign, [subject.name for subject in subjects], results)
+    names = [subject.name for subject in subjects]
+    forget_removed_explorations(first.campaign, names, only, results, spared="explore.json")
+    announce_exploration(first.campaign, names, results)
     check_requirements([case for subject in subjects for case in subject.cases])
     preliminary = PreliminaryCluster()
     with executor_and_jobs(executor, jobs) as (remote, _), interruptible() as interrupt, closing(preliminary):

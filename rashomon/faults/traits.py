@@ -24,6 +24,9 @@ Category = Literal[
 ]
 NETWORK_CATEGORIES: tuple[Category, ...] = ("link", "message", "packet")
 
+LossEvent = Literal["takeover", "power loss", "crash", "restart"]
+"""The effects of faults that can lose the latest writes."""
+
 MinorityState = Literal["isolated", "deaf", "mute"]
 
 EXPLORED_TARGETS = ("one", "one", "leader", "leader", "primary", "primary", "follower", "minority", "majority", "all")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
@@ -31,6 +31,7 @@ from rashomon.harness.report.junit import (
     case_of_finding,
     case_of_tally,
     case_without_run,
+    remove_other_cases,
     update_junit_file,
     write_junit_file,
 )
@@ -174,6 +175,20 @@ def announce_exploration(campaign: str, names: Iterable[str], results: Path) -> 
     """Enter the cases of an exploration into the campaign's JUnit file as unfinished, so that it shows no old success."""
     cases = [case_without_run(campaign, f"{_EXPLORE}: {name}", _EXPLORE, UNFINISHED) for name in names]
     record_errors(campaign_directory(results, campaign), cases)
+
+
+def forget_removed_explorations(
+    campaign: str, names: Iterable[str], only: str | None, results: Path, spared: str
+) -> None:
+    """Remove the JUnit entries of all other cases, unless `only` has selected these.
+
+    `spared` is the state file of the other kind of search, in real or in virtual time, whose entries have other names.
+    """
+    if only is not None:
+        return
+    current = {f"{_EXPLORE}: {name}" for name in names}
+    with suppress(OSError):  # the first run reports a directory that is not writable
+        remove_other_cases(campaign_directory(results, campaign), _EXPLORE, current.__contains__, spared)
 
 
 def publish_exploration(

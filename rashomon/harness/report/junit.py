@@ -67,9 +67,16 @@ def update_junit_file(campaign: Path, cases: Iterable[Element], removed: Iterabl
         return write_junit_file(campaign, campaign.name, [*newest.values()])
 
 
-def remove_other_cases(campaign: Path, cluster: str, is_current: Callable[[str], bool]) -> None:
-    """Remove the entries for one kind of cluster whose names the campaign no longer has, with those of their findings."""
-    cases = (case for case in _earlier_cases(campaign) if _property(case, "cluster") == cluster)
+def remove_other_cases(campaign: Path, cluster: str, is_current: Callable[[str], bool], spared: str = "") -> None:
+    """Remove the entries for one kind of cluster whose names the campaign no longer has, with those of their findings.
+
+    An entry remains if its directory has the file `spared`.
+    """
+    cases = [
+        case
+        for case in _earlier_cases(campaign)
+        if _property(case, "cluster") == cluster and not (campaign / _property(case, "folder") / spared).is_file()
+    ]
     if removed := [case for case in cases if not is_current(_property(case, _PART_OF) or case.get("name", ""))]:
         update_junit_file(campaign, [], removed)
 

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal
 import yaml
 from pydantic import ConfigDict, Field, model_serializer, model_validator
 
+from rashomon.faults.traits import LossEvent
 from rashomon.harness.spec.base import Spec
 from rashomon.harness.yaml_document import validation_error
 
@@ -28,7 +29,7 @@ class AcceptEntry(Spec):
 
     model_config = ConfigDict(strict=True)
 
-    lost_before: Literal["takeover", "power loss", "crash", "restart"] | None = Field(
+    lost_before: LossEvent | None = Field(
         default=None, description="Writes and deletes may be lost if they were acknowledged shortly before this event."
     )
     lost_after: Literal["takeover"] | None = Field(

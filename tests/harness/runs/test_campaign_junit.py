@@ -10,6 +10,7 @@ from click.testing import CliRunner
 
 import rashomon
 from rashomon.cli.main import main
+from rashomon.cli.output.ci import forget_removed_explorations
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, ClientVerdict
 from rashomon.harness.runs.run import _Run
 
@@ -117,6 +118,16 @@ def test_a_case_that_the_campaign_no_longer_has_is_removed():
     assert command("--only", "seed 2") == 0 and [*map(bool, problems())] == [True, False]
     assert command("--seed", "9") == 0 and [*map(bool, problems())] == [True, False, False]
     assert command() == 0 and problems() == ["", "", ""]
+
+
+@pytest.mark.parametrize("spared", ["explore.json", "explore-real.json"])
+def test_a_search_removes_only_the_entries_of_its_own_kind(spared):
+    Path("ours.yaml").write_text(CAMPAIGN.replace("replicas: 1", "replicas: 3"))
+    CliRunner().invoke(main, ["explore", "ours.yaml", "--runs", "1", "--jobs", "1"])
+    searched = len(problems()) - 3
+    assert searched > 0
+    forget_removed_explorations("nightly", ["another case"], None, Path("results"), spared)
+    assert len(problems()) == 3 + (searched if spared == "explore.json" else 0)
 
 
 def test_a_search_for_a_violation_is_one_test_case():
