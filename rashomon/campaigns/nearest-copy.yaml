@@ -7,7 +7,7 @@ simulation:
   places: {paris: [n1], boston: [n2, n5], chicago: [n3], tokyo: [n4]}
   between_places_ms:
     {paris-boston: 40, paris-chicago: 50, paris-tokyo: 110, boston-chicago: 12, boston-tokyo: 85, chicago-tokyo: 70}
-workloads: {register: {processes_per_key: 10, read: 8, write: 2, cas: 0}}
+workloads: {register: {processes_per_key: 10, read: 8, write: 2, cas: 0, delete: 0, single_write: 0}}
 clients: {concurrency: 10, rate_per_second: 60, mode: n5}
 duration_seconds: 8
 checks: {checkers: [staleness, availability, faults, invariants]}

@@ -23,7 +23,7 @@ cases:
     clients: {concurrency: 10, rate_per_second: 150, mode: pinned}
     duration_seconds: 5
     expect: violation
-    workloads: {register: {cas: 0, odd_values: 0}}   # only reads and writes of integers
+    workloads: {register: {cas: 0, odd_values: 0, single_write: 2}}   # only integers, and no compare-and-set
 
   # Multi-Paxos needs a majority for every decision, and each replica syncs to disk before it responds. It stays
   # linearizable under all of these faults.
@@ -31,8 +31,8 @@ cases:
     clients: {concurrency: 20, rate_per_second: 200}
     faults:
       everything:
-        - partition: {every_seconds: 9, for_seconds: 3}
         - kill: {every_seconds: 9, for_seconds: 2}
+        - partition: {every_seconds: 9, for_seconds: 3}
         - pause: {every_seconds: 9, for_seconds: 1.5}
         - latency: {latency_ms: 30, jitter_ms: 20, every_seconds: 9, for_seconds: 4}
     duration_seconds: 15

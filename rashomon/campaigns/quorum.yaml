@@ -63,7 +63,7 @@ cases:
 
   # R = W = 1: every replica responds on its own. This is fast, but reads can be stale.
   - systems: {quorum: {read_quorum: 1, write_quorum: 1}}
-    workloads: &shared {register: {cas: 0, processes_per_key: 10, read: 2, write: 1}}
+    workloads: &shared {register: {cas: 0, processes_per_key: 10, read: 2, write: 1, delete: 0, single_write: 0}}
     faults: &uneven {uneven links: [latency: {latency_ms: 60, jitter_ms: 55, every_seconds: 3, for_seconds: 2.5, first_seconds: 0.5}]}
     expect: violation
 

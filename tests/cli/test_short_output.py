@@ -92,28 +92,24 @@ def test_a_valid_case_of_a_builtin_protocol() -> None:
     assert len(cases_in(output)) == 1
     assert output == snapshot("""\
 mine 1/1  raft, register, all, seed 1  (3 replicas, simulated, 10 s, expect valid)
-  valid, as expected: all 270 operations on 14 keys are linearizable
-    based on 240 ok operations (79 during faults); 4 faults took effect
+  valid, as expected: all 381 operations on 40 keys are linearizable
+    based on 351 ok operations (76 during faults); 4 faults took effect
     no operation succeeded during 2 of 4 faults, until healing began: kill #2, pause #3
     report: results/mine/20250101T120000-raft-register-all-seed-1/report.html
 
 case                         verdict  ops ok  faults verified
-raft, register, all, seed 1  valid    240     4 of 4
+raft, register, all, seed 1  valid    351     4 of 4
 
-raft: Linearizable in 1 run: 240 operations, 79 of them during 4 faults.
-                   no fault  network   pause     crash
-writes are kept              1 write
-replicas recover             1 fault   1 fault   1 fault
-reads are current  21 reads  68 reads  47 reads  47 reads
-No results for "deletes are kept".
+raft: Linearizable in 1 run: 351 operations, 76 of them during 4 faults.
+                   no fault   network    pause      crash
+writes are kept    7 writes   14 writes  13 writes  13 writes
+deletes are kept   6 deletes  9 deletes  9 deletes  9 deletes
+replicas recover   55 writes  1 fault    1 fault    1 fault
+reads are current  31 reads   53 reads   36 reads   36 reads
 
-"replicas recover" under no fault: A later restart may have caused the recovery. Let a search run
-  longer, or add a run without that restart.
-"writes are kept" under no fault, pause and crash: The final reads could not have shown the loss of
-  an earlier write. Let the faults begin later. If the workload overwrites its keys, set its option
-  `single_write`.
-"deletes are kept": No key was deleted early enough. The client needs a `delete`, and a campaign
-  needs the option `delete` of `register`.
+"writes are kept" and "deletes are kept" under crash: The replicas were never all stopped at once.
+"replicas recover" under network, pause and crash: No replica had a write to catch up on.
+"reads are current" under pause: No write succeeded during the fault.
 
 All runs of this campaign: results/mine/index.html
 In a browser: rashomon serve results
@@ -131,17 +127,18 @@ faults: {{kill: {{target: primary, at_seconds: [2.5], for_seconds: 1.5}}}}"""
     assert len(cases_in(output)) == 1
     assert output == snapshot("""\
 mine 1/1  primary-backup(replication=async, …), register, kill(target=primary), seed 1  (3 replicas)
-  violation (expected: valid): A write was lost: n2 took over without it (3 findings)
-    at least 1 acknowledged write was lost (key k1.r0; acknowledged at 2.5 s)
+  violation (expected: valid): A write was lost: n2 took over without it (15 findings)
+    at least 14 acknowledged writes were lost
     lost write: An acknowledged write was lost.
-      p6's write of 6000008 (n1) was acknowledged at 2.463 s.
-      p41 read null (n2) between 5.162 s and 5.163 s.
-      No client ever saw 6000008.
+      p1's write of 1000003 (n1) was acknowledged at 0.724 s.
+      p11 read null (n2) between 4.981 s and 4.982 s.
+      No client ever saw 1000003.
+      In the final reads, p109 read null (n2) between 16.976 s and 16.979 s.
     also found: stale read
     report: results/mine/20250101T120000-primary-backup-replication-async-replication_interval_seconds-10-register-kill-t/report.html
 
 case                                          verdict                      ops ok  faults verified
-primary-backup(…), register, kill(…), seed 1  violation (expected: valid)  178     1 of 1
+primary-backup(…), register, kill(…), seed 1  violation (expected: valid)  401     1 of 1
 
 primary-backup(replication=async, replication_interval_seconds=10): Not linearizable: a write was
   lost after a crash.
@@ -155,7 +152,7 @@ In a browser: rashomon serve results
 """)
     for detail in ("connection", "after kill #1", "of virtual time took", "rashomon replay", "rashomon shrink"):
         assert detail not in output and detail in " ".join(verbose.split()) and detail in report
-    assert "    stale read: " in verbose
+    assert verbose.count("    lost write: ") > 1
 
 
 @pytest.mark.slow
@@ -242,9 +239,9 @@ def test_the_table_has_one_line_for_each_case() -> None:
     assert table.splitlines()[:4] == snapshot(
         [
             "case                                               verdict               ops ok  faults verified",
-            "1  primary-backup(replication=async, …), kill(…)   violation (expected)  1,235   1 of 1",
-            "2  primary-backup(replication=sync), partition(…)  violation (expected)  396     1 of 1",
-            "3  multi-paxos, everything                         valid                 1,028   1 of 1",
+            "1  primary-backup(replication=async, …), kill(…)   violation (expected)  1,722   1 of 1",
+            "2  primary-backup(replication=sync), partition(…)  violation (expected)  806     1 of 1",
+            "3  multi-paxos, everything                         valid                 1,271   1 of 1",
         ]
     )
 

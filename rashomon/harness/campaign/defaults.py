@@ -35,6 +35,12 @@ from rashomon.secrets.redact import holds_secret
 
 SIMULATED_SERVER_RATE = 30.0
 """The default number of operations per second for servers in virtual time, where each operation costs CPU time."""
+SINGLE_WRITE = "single_write"
+OWN_KEY_OPTIONS = (DELETE, SINGLE_WRITE)
+OWN_KEY_WEIGHT = 0.2
+"""The weight of these options in a campaign. It is low, because each such operation adds a key to the final reads."""
+_FULL_WEIGHT_SECONDS = 60
+"""A longer run gets a lower weight, so that it adds no more keys."""
 
 _Chosen = TypeVar("_Chosen", Named, FaultChoice)
 
@@ -238,6 +244,27 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
         ):
             defaults["final_reads_per_key"] = 0
     return _with_defaults(model, {**defaults, **workload.options})
+
+
+def with_own_keys(case: RunSpec) -> RunSpec:
+    """Return a user's case with a few deletes and single writes.
+
+    A scenario lists its operations itself, limits apply to the workload as it is written, and a case that expects particular
+    anomalies could get further ones.
+    """
+    if case.scenario is not None or case.require or case.expected_anomalies or DELETE in case.workload.options:
+        return case
+    weight = OWN_KEY_WEIGHT * min(1, _FULL_WEIGHT_SECONDS / case.duration_seconds)
+    added = {name: weight for name in own_key_options(case) if name in OWN_KEY_OPTIONS}
+    workload = case.workload.model_copy(update={"options": added | case.workload.options})
+    return case.model_copy(update={"workload": workload})
+
+
+def own_key_options(case: RunSpec) -> dict[str, Any]:
+    """Return the options with which a case's workload also deletes keys, or at least leaves some writes alone."""
+    has_option = SINGLE_WRITE in WORKLOADS[case.workload.name].Options.model_fields
+    writes_once = {SINGLE_WRITE: 1} if has_option and case.workload.options.get("write") else {}
+    return options_for_search(case) or writes_once
 
 
 def options_for_search(case: RunSpec) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from rashomon.harness.campaign.validate import (
     check_fault_options,
 )
 from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.spec.nemesis import FIRST_FAULT_SECONDS
 from rashomon.harness.spec.run import (
     FaultChoice,
     FaultStream,
@@ -98,7 +99,7 @@ def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:
     every = schedule.get("every_seconds", 6.0)
     if {"first_seconds", "trigger"} & schedule.keys() or not isinstance(every, int | float):
         return _make_stream([choice], schedule)
-    stream = _make_stream([choice], {**schedule, "first_seconds": round(2.0 + every * delay, 3)})
+    stream = _make_stream([choice], {**schedule, "first_seconds": round(FIRST_FAULT_SECONDS + every * delay, 3)})
     stream.model_fields_set.remove("first_seconds")  # only a stated time can be reported as ignored
     return stream
 

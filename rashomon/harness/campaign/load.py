@@ -60,7 +60,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from rashomon.harness.campaign.case_names import with_unique_names
 from rashomon.harness.campaign.cases import MAX_CASES, CampaignEntry, make_cases, split_parts
-from rashomon.harness.campaign.defaults import default_workload
+from rashomon.harness.campaign.defaults import default_workload, with_own_keys
 from rashomon.harness.campaign.ignored_settings import SettingEffects
 from rashomon.harness.campaign.locate import (
     BUILTIN_CAMPAIGNS,
@@ -187,7 +187,7 @@ def load_description(path: Path, overrides: Overrides) -> list[RunSpec]:
     if not (system.replicas or system.listed_replicas or system.default_parts):
         entry["replicas"] = _REPLICAS_OF_DESCRIPTION
     try:
-        return parse_campaign(entry, path, overrides, is_generated=True)
+        return list(map(with_own_keys, parse_campaign(entry, path, overrides, is_generated=True)))
     except DocumentError as error:  # its line number is that of the generated campaign
         raise BadInput(f"{path}: {error.problem}") from error
 
@@ -297,7 +297,7 @@ def _load(
         _reject_secrets(document)
         _check_effects(document, effects, left_to_search)
         _check_systems(path, cases)
-    return cases
+    return cases if is_generated or is_finding else list(map(with_own_keys, cases))
 
 
 def _reject_secrets(document: Document) -> None:

@@ -69,7 +69,7 @@ ZEROS = (
     Zero(counts.LASTING_OVERWRITES, "no overwrite could have shown a loss", (WRITES_KEPT,), (CRASH, POWER_LOSS)),
     Zero(counts.RECENT_WRITES, f"no write succeeded in the {RECENT_SECONDS} s before", KEPT, (CRASH, POWER_LOSS)),
     Zero(counts.CLEAN_EXITS, "no replica shut down without an error code", KEPT, (RESTART,)),
-    Zero(counts.TOTAL_OUTAGES, "the replicas were never all stopped at once", KEPT, (RESTART,)),
+    Zero(counts.TOTAL_OUTAGES, "the replicas were never all stopped at once", KEPT, (CRASH, RESTART)),
     Zero(counts.DISK_ERRORS, "no disk error occurred", KEPT, (DISK,)),
     Zero(counts.RESTARTS_FROM_DISK, "the replicas were not restarted afterwards", KEPT, (DISK,)),
     *(

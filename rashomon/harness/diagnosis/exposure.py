@@ -34,6 +34,7 @@ from rashomon.harness.diagnosis.held_rules import RULES, HeldRule
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import Counts, RunCounts
+from rashomon.harness.history.events import RECOVERED, recorded_by_harness
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.routers import has_routers, members_behind_routers
@@ -94,14 +95,21 @@ class Exposure:
         met = self._met_by(fault)
         unmet = {rule: "" for rule in RULES if met.is_zero(rule.name)}
         if fault is None:
-            return unmet | ({rules.NO_LATER_RESTART: ""} if self._restarts else {})
+            return unmet | ({} if self._has_recovered_before(self._restarts, 0) else {rules.NO_LATER_RESTART: ""})
+        repairs = [restart for restart in self._restarts if _may_repair(restart, fault)]
         is_met = {
             rules.EFFECTIVE_FAULT: fault.proof == "verified",
             rules.CUT_OFF_READ: not self._missed_stale_reads,
-            rules.NO_LATER_RESTART: not any(_may_repair(restart, fault) for restart in self._restarts),
+            rules.NO_LATER_RESTART: self._has_recovered_before(repairs, fault.healing_or_never),
             rules.HEALED: fault.healing not in ("failed", "ineffective"),
         }
         return unmet | {rule: "" for rule in is_met if not is_met[rule]} | self._unmet_power_rules(fault)
+
+    def _has_recovered_before(self, restarts: Sequence[RecordedInjection], healing: float) -> bool:
+        """Return whether the replicas were seen to work after a healing without these restarts, at least by the final reads."""
+        checks = recorded_by_harness(self._activity.harness_events, RECOVERED)
+        recovered = next((check["time"] for check in checks if check["since"] >= healing), math.inf)
+        return all(recovered <= restart.begun_at for restart in restarts)
 
     @cached_property
     def leaders(self) -> list[str]:

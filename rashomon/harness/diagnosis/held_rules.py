@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from rashomon.harness.checkers.guarantees import DELETES_KEPT, READS_CURRENT, REPLICAS_RECOVER, WRITES_KEPT
-from rashomon.harness.diagnosis.fault_kinds import CRASH, NETWORK, PAUSE, POWER_LOSS
+from rashomon.harness.diagnosis.fault_kinds import NETWORK, PAUSE, POWER_LOSS
 from rashomon.harness.history import counts
 from rashomon.harness.run_result import RunGuarantees
 
@@ -72,7 +72,7 @@ LASTING_DELETE = HeldRule(
     name=counts.LASTING_DELETES,
     guarantees=(DELETES_KEPT,),
     problem="No key was deleted early enough",
-    advice="The client needs a `delete`, and a campaign needs the option `delete` of `register`",
+    advice="Give the client a `delete`, or raise the option `delete` of `register`",
 )
 LATER_READ = HeldRule(
     name=counts.LATER_READS,
@@ -90,7 +90,7 @@ CUT_OFF_READ = HeldRule(
 ALL_DOWN = HeldRule(
     name=counts.TOTAL_OUTAGES,
     guarantees=_KEPT,
-    kinds=(CRASH, POWER_LOSS),
+    kinds=(POWER_LOSS,),
     scope="schedule",
     problem="Some replica always stayed up, and could have restored the data",
     advice="Let a search run longer, or add a `kill` with `target: all`",

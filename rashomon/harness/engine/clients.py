@@ -13,14 +13,21 @@ from rashomon.harness.engine.scenario import scenario_clients
 from rashomon.harness.history.events import Event
 from rashomon.harness.spec.run import ClientsSpec, ScenarioSpec
 from rashomon.harness.workloads.ballast_writer import MAX_WRITERS, BallastWriter, with_ballast_values
-from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OperationKind, Task, WorkloadClient
+from rashomon.harness.workloads.client_process import (
+    ClientContext,
+    ClientProcess,
+    NextAimedRead,
+    OperationKind,
+    Task,
+    WorkloadClient,
+)
 from rashomon.harness.workloads.dedicated_readers import DedicatedReader
 from rashomon.harness.workloads.final_readers import FinalReadRound, ReplicaReader, used_keys
 from rashomon.harness.workloads.lease_clients import LeaseClient, SharedLocks
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.harness.workloads.pacing import Pace, first_unused_process
 from rashomon.harness.workloads.probe_client import ProbeClient
-from rashomon.harness.workloads.replica_activity import AimedRead, ReplicaActivity
+from rashomon.harness.workloads.replica_activity import ReplicaActivity
 from rashomon.harness.workloads.workload import FinalOperation, Workload
 
 
@@ -115,8 +122,8 @@ class Clients:
     def watch_faults(self, is_fault_near: Callable[[], bool]) -> None:
         self._context.is_fault_near = is_fault_near
 
-    def aim_reads(self, next_read: Callable[[Sequence[str]], AimedRead | None]) -> None:
-        self._context.next_aimed_read = next_read
+    def aim_reads(self, next_read: NextAimedRead) -> None:
+        self._context.aimed_reads.append(next_read)
 
     def start(self) -> None:
         for client in self._clients:

@@ -59,7 +59,7 @@ class CutOffReads:
         self._unread_by_fault: dict[int, dict[str, set[str]]] = {}
         """The result of `other_sides` for each fault, without the replicas that have got their read."""
 
-    def next_read(self, replicas: Sequence[str]) -> AimedRead | None:
+    def next_read(self, replicas: Sequence[str], own_replica: str) -> AimedRead | None:
         """Return a read of a key that one of `replicas` has missed, or None. The caller has to send it at once."""
         with self._lock:
             for number, injection in dict(self._in_effect).items():

@@ -30,7 +30,6 @@ from rashomon.harness.fault_catalog import fault_traits
 
 SETTLING_SECONDS = 15
 _WORK_SECONDS = 1.0
-_OPERATIONS_BEFORE_FAULTS = 100  # at a low rate, a fault would otherwise find no key that is never written again
 _AFTER_VIOLATION_SECONDS = 3.0
 _READ_MARGIN_SECONDS = 0.5
 _MAX_RESTART_SECONDS = 10.0  # the other fault may rightly prevent all changes
@@ -125,7 +124,7 @@ class PhasesWithoutIdleTime(Phases):
         self._wait(lambda: self._has_changed(healed) and self.clients.activity.all_serve_again(healed))
         self._wait(lambda: len(self._current_leaders()) <= 1)
         self._wait(None, _WORK_SECONDS)
-        self._wait(lambda: self.clients.outcomes.counts()["ok"] >= _OPERATIONS_BEFORE_FAULTS)
+        self._wait(self._opening.has_enough_data)
         self._wait(lambda: not self.nemesis.active())  # a triggered fault
 
     def _wait(self, until: Callable[[], bool] | None, seconds: float = math.inf) -> None:

@@ -107,6 +107,7 @@ class Injector:
         self._supervisor: Supervisor | None = getattr(cluster, "supervisor", None)
         self._active: set[int] = set()
         """The numbers of the injections whose healing has not begun."""
+        self.last_healed: RecordedInjection | None = None
         self.in_effect: dict[int, RecordedInjection] = {}
         """The targets, roles and links of those injections, once they have taken effect."""
         self._healed: set[int] = set()
@@ -175,7 +176,7 @@ class Injector:
         planned, fault, injection = attempt.planned, attempt.fault, attempt.injection
         self.record("invoke", "heal", planned, **self._overall_effect(attempt))
         self._active.discard(planned.number)
-        self.in_effect.pop(planned.number, None)
+        self.last_healed = self.in_effect.pop(planned.number, self.last_healed)
         began = timing.monotonic() if hasattr(self._cluster, "await_restarts") else 0.0
         try:
             fault.heal(self._faults, injection or Injection(planned.fault, planned.number, (), "failed"))

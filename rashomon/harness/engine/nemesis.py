@@ -27,18 +27,18 @@ from dataclasses import replace
 from rashomon.faults.cluster import Cluster
 from rashomon.faults.fault import Fault, Injection, RunContext
 from rashomon.faults.lock_holders import LockHolders
-from rashomon.faults.schedule import PlannedInjection, max_concurrent
+from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, max_concurrent
 from rashomon.harness.engine.injector import Cause, FaultAttempt, InjectionListener, Injector
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import History, Tasks
 from rashomon.harness.fault_catalog import fault_problem, make_fault, recorded_fault_traits
-from rashomon.harness.history.faults import AFTEREFFECT_NS
+from rashomon.harness.history.faults import AFTEREFFECT_NS, RecordedInjection
 from rashomon.harness.spec.run import FaultStream, NemesisSpec
 from rashomon.harness.workloads.client_process import Task, Wait
 
 MAX_ACTIVE_FAULTS = 32
 MAX_ACTIVE_IN_SCENARIO = 250  # a shrunk scenario has a separate injection for each affected replica
-_SKIP_POLL_SECONDS = 0.02
+_POLL_SECONDS = 0.02
 NOTICE_SECONDS = 0.5
 """How long before its injection a scheduled fault counts as near."""
 
@@ -66,6 +66,8 @@ class Nemesis(InjectionListener):
         """The scheduled injections in time order, followed by the injections that were added during the run."""
         self.may_skip = False
         """Whether `hold_at` and `skip_to` may be called. Set it before `start`."""
+        self.postpones: Callable[[PlannedInjection], bool] = lambda planned: False
+        """Returns whether an injection that is due should wait. Its healing keeps its time."""
         self._began = 0.0
         self._skipped_seconds = 0.0
         self._limit_seconds = math.inf
@@ -91,6 +93,10 @@ class Nemesis(InjectionListener):
         self._running = 0
         self._finished = 0
         self._finished_at = -math.inf
+
+    @property
+    def last_healed(self) -> RecordedInjection | None:
+        return self._injector.last_healed
 
     def check(self) -> list[str]:
         """Return an error message for each reason why the configured faults cannot run. This method has no side effects."""
@@ -120,15 +126,14 @@ class Nemesis(InjectionListener):
             return f"the faults {self._spec.name!r} have no schedule: set `every_seconds` or `at_seconds`"
         return None
 
-    def start(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
-        """Start the fault schedule, whose times count from now. Raises `UnknownName` for a fault that `check` would
-        have rejected.
+    def start(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = (), position_seconds: float = 0.0) -> None:
+        """Start the fault schedule at a position. Raises `UnknownName` for a fault that `check` would have rejected.
 
         Each function in `triggered` creates a task that waits for trigger events on real replicas and calls
         `inject_after`.
         """
         faults = [(planned, make_fault(planned.fault, planned.options)) for planned in self.plan]
-        self._began = self._injector.now()
+        self._began = self._injector.now() - position_seconds
         self._tasks.start("nemesis", self._follow_schedule(faults, self._began))
         for number, task in enumerate(triggered, 1):
             self._tasks.start(f"triggered fault {number}", task(self))
@@ -245,6 +250,9 @@ class Nemesis(InjectionListener):
         try:
             if (yield Wait(0.0)):
                 return
+            while self.postpones(planned) and self._injector.now() < until - MIN_INJECTION_SECONDS:
+                if (yield Wait(_POLL_SECONDS)):
+                    return
             attempt = FaultAttempt(planned, fault)
             self._describe(planned, f"{planned.fault}: being injected")
             skipped_seconds = self._skipped_seconds if cause is None else 0.0
@@ -272,7 +280,7 @@ class Nemesis(InjectionListener):
         if self.may_skip and is_scheduled:
             position = planned.at_seconds if event == "inject" else planned.until_seconds
             while self.schedule_seconds() < position:
-                if (yield Wait(_SKIP_POLL_SECONDS)):
+                if (yield Wait(_POLL_SECONDS)):
                     return True
             return False
         return bool((yield Wait(max(0.0, at_seconds - self._injector.now()))))

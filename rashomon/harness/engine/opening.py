@@ -1,4 +1,8 @@
-"""Starts the clients and the faults of a run. The first fault can meet an empty store, or one that is full of ballast."""
+"""Starts the clients and the faults of a run. The first fault can meet an empty store, or one that is full of ballast.
+
+Usually, the clients first have to create something that a fault can damage. The time that they need counts toward the quiet
+time at the start of the schedule, so only a slow system or an entry of `accept` makes the run longer.
+"""
 
 from __future__ import annotations
 
@@ -10,11 +14,17 @@ from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.runtime import Tick
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.spec.nemesis import FIRST_FAULT_SECONDS
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.workloads.client_process import Task
+from rashomon.harness.workloads.client_process import OperationKind, Task
 
 _MAX_HEALING_SECONDS = 60.0
+_OPERATIONS_BEFORE_FAULTS = 100  # at a low rate, a fault would otherwise find no key that is never written again
+_MAX_WARM_UP_SECONDS = 6.0
+_BEYOND_ACCEPTED_SECONDS = 2.0
+"""The first fault meets the writes of this period, which are too old for any entry of `accept`."""
 _OPERATIONS_OF_READERS = 50
 """After this many operations without an error or a change, the workload is assumed to only read."""
 
@@ -22,6 +32,15 @@ _OPERATIONS_OF_READERS = 50
 def is_permanent(error: OperationError) -> bool:
     """Return whether an error is due to the client or the request, so that waiting for an election does not help."""
     return error.may_be_client_bug or error.objects_to_request or error.lacks_rollback
+
+
+def has_default_schedule(spec: RunSpec) -> bool:
+    """Return whether the run's faults are periodic and begin at the default time, so that the engine may postpone one."""
+    streams = spec.nemesis.streams
+    if any(stream.at_seconds or stream.trigger for stream in streams):
+        return False
+    first_seconds = min((stream.first_seconds for stream in streams), default=None)
+    return first_seconds == FIRST_FAULT_SECONDS and not (spec.require or spec.is_randomized or spec.skip_idle_time)
 
 
 class Opening:
@@ -37,6 +56,8 @@ class Opening:
     ) -> None:
         self.has_failed = False
         """Whether the store did not keep its ballast, so that the run has to end."""
+        self.head_start_seconds = 0.0
+        """The part of the schedule that was over when the nemesis started."""
         self._spec = spec
         self._clients = clients
         self._nemesis = nemesis
@@ -68,8 +89,30 @@ class Opening:
                 began = self._clients.runtime.now()
                 if self._clients.runtime.wait(self._formation_seconds, self._has_formed, self._may_form):
                     seconds["formation"] = round(self._clients.runtime.now() - began, 3)
-            self._nemesis.start(triggered)
+            self._warm_up()
+            self._nemesis.start(triggered, self.head_start_seconds)
         return seconds
+
+    def _warm_up(self) -> None:
+        spec, runtime, plan = self._spec, self._clients.runtime, self._nemesis.plan
+        streams = spec.nemesis.streams
+        if not streams or spec.clients.idle:
+            return
+        began = runtime.now()
+        is_timed = plan and not (self._nemesis.may_skip or any(stream.trigger for stream in streams))
+        quiet_seconds = plan[0].at_seconds if is_timed else 0.0
+        if plan and has_default_schedule(spec):
+            runtime.wait(_MAX_WARM_UP_SECONDS, self.has_enough_data, self._may_form)
+        if bounds := [entry.within_seconds or 0 for entry in spec.accept if entry.lost_before]:
+            runtime.wait(began + max(bounds) + _BEYOND_ACCEPTED_SECONDS - runtime.now(), None, self._may_form)
+        self.head_start_seconds = min(runtime.now() - began, quiet_seconds)
+
+    def has_enough_data(self) -> bool:
+        """Return whether the clients have done enough for a fault to show lost writes, and deleted keys that return."""
+        if self._clients.outcomes.counts()["ok"] < _OPERATIONS_BEFORE_FAULTS:
+            return False
+        has_deleted = self._clients.last_effect_at(OperationKind(DELETE, False)) is not None
+        return has_deleted or not self._spec.workload.options.get(DELETE)
 
     def _has_formed(self) -> bool:
         counts = self._clients.outcomes.counts()

@@ -35,9 +35,10 @@ from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.maintenance import Maintenance
 from rashomon.harness.engine.monitor import LinkPings, role_of
 from rashomon.harness.engine.nemesis import Nemesis
-from rashomon.harness.engine.opening import Opening
+from rashomon.harness.engine.opening import Opening, has_default_schedule
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.recent_writes import DirectCluster, RecentWrites
+from rashomon.harness.engine.recovery.after_healing import RecoveryReads, checks_each_recovery
 from rashomon.harness.engine.recovery.evidence import VerifiedFinalReads
 from rashomon.harness.engine.recovery.final_reads import PatientFinalReads
 from rashomon.harness.engine.recovery.replicas import ReplicaRecovery
@@ -201,6 +202,11 @@ class Phases:
         if aims_reads(spec):
             only_role = cluster.leader_role if spec.clients.mode == "leader" else None
             self.clients.aim_reads(CutOffReads(self.nemesis.in_effect, self.clients.activity, only_role).next_read)
+        if checks_each_recovery(spec):
+            recovery = RecoveryReads(spec, self.nemesis, self.clients.activity, history, environment.leaders)
+            self.clients.aim_reads(recovery.next_read)
+            if has_default_schedule(spec):
+                self.nemesis.postpones = recovery.postpones
         self._scripts = ScriptSteps(cluster, self.nemesis, history, runtime)
         self._maintenance = Maintenance(spec, environment) if spec.maintenance else nullcontext()
         self._opening = Opening(spec, environment, controls, self.clients, self.nemesis, self._tick, self._must_end)
@@ -278,9 +284,10 @@ class Phases:
 
     def _work(self) -> None:
         show_phase(self._progress, "working")
-        began = self._runtime.now()
+        head_start_seconds = self._opening.head_start_seconds
+        began = self._runtime.now() - head_start_seconds
         until = self._is_work_done if self._order is None else self._order.is_complete
-        self._runtime.wait(self._spec.duration_seconds, until, self._tick)
+        self._runtime.wait(self._spec.duration_seconds - head_start_seconds, until, self._tick)
         self.seconds["work"] = round(self._runtime.now() - began, 3)
 
     def _heal(self) -> None:

@@ -18,6 +18,7 @@ from rashomon.harness.spec.run import RunSpec, ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
 from rashomon.harness.workloads.pacing import client_of
+from rashomon.harness.workloads.replica_activity import AimedRead
 from rashomon.harness.workloads.replica_selectors import ReplicaSelector
 from rashomon.node.machine import Operation
 
@@ -96,14 +97,18 @@ class ScenarioClient(ClientProcess):
             if scripted.process != self.process:
                 self.continue_as(scripted.process)
             replica = scripted.replica if self._order is None else self._order.replica_of(scripted.replica)
-            if replica in self.context.replicas:
+            is_aimed = scripted.aimed and replica in self.context.replicas
+            if replica in self.context.replicas and not is_aimed:
                 selector.select(replica)
             if self._binds:
                 operation = self.context.workload.bind(operation, self._memory)
             if self._order is not None:
                 self._order.record("invoke", number)
             before_retry = partial(self._back_off_until, began + self._end_seconds(index))
-            outcome = yield from self.perform(operation, selector, before_retry)
+            if is_aimed:
+                outcome = yield from self.perform_aimed(operation, AimedRead(replica, scripted.key))
+            else:
+                outcome = yield from self.perform(operation, selector, before_retry)
             self._record(number)
             if outcome is None:
                 return

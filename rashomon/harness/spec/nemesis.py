@@ -9,6 +9,8 @@ from pydantic import Field
 from rashomon.harness.spec.base import Named, Spec
 from rashomon.harness.spec.trigger import Trigger
 
+FIRST_FAULT_SECONDS = 2.0
+
 
 class FaultChoice(Spec):
     """A fault, with its options and duration, that a `FaultStream` can inject."""
@@ -54,10 +56,11 @@ class FaultStream(Spec):
         "combined with `at_seconds`, or with a `trigger` that watches a log or file.",
     )
     first_seconds: float = Field(
-        default=2.0,
+        default=FIRST_FAULT_SECONDS,
         ge=0,
         description="The time of the first injection. By default, the faults of a list such as `everything: [partition, "
-        "kill]` are staggered over their interval. With a `trigger` that watches a log or file, events before this time "
+        "kill]` are staggered over their interval, and wait up to 4 s more for 100 successful operations. "
+        "With a `trigger` that watches a log or file, events before this time "
         "are ignored, and the default is 0.",
     )
     at_seconds: list[Annotated[float, Field(ge=0)]] | None = Field(

@@ -12,8 +12,10 @@ from rashomon.harness.spec.point import PointSpec
 MAX_SCENARIO_OPERATIONS = 100_000
 
 
-class ScenarioOperation(Spec):
+class ScenarioOperation(ExtensibleSpec):
     """One operation of a scenario. If its client is still waiting for an earlier operation, it starts when that one ends."""
+
+    added = ("aimed",)
 
     at_seconds: float = Field(ge=0, description="When the operation is invoked.")
     process: int = Field(ge=0, description="The number of the client that sends the operation.")
@@ -35,6 +37,10 @@ class ScenarioOperation(Spec):
     results: list[Any] | None = Field(
         default=None,
         description="The acceptable results of the operation. Requires `outcome: ok`.",
+    )
+    aimed: bool = Field(
+        default=False,
+        description="Whether the operation is sent only once, and its client then returns to its former replica.",
     )
 
 

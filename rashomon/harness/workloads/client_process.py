@@ -90,6 +90,8 @@ class Result(NamedTuple):
 
 BeforeRetry = Callable[[float], Task[bool]]
 """A task that runs before each retry. It gets the backoff in seconds, and returns True to give up instead."""
+NextAimedRead = Callable[[Sequence[str], str], AimedRead | None]
+"""A function that gets all replicas and that of a client, and returns the read that this client should send, if any."""
 
 
 def back_off(seconds: float) -> Task[bool]:
@@ -191,8 +193,8 @@ class ClientContext:
     is_cluster_gone: Callable[[], bool] = lambda: False
     """Returns whether all replicas have exited for good after the recovery."""
     is_fault_near: Callable[[], bool] = lambda: False
-    next_aimed_read: Callable[[Sequence[str]], AimedRead | None] | None = None
-    """Returns the read that should replace a planned read, if any. See `rashomon.harness.engine.cut_off_reads`."""
+    aimed_reads: list[NextAimedRead] = field(default_factory=list)
+    """The sources of reads that replace planned reads, such as `rashomon.harness.engine.cut_off_reads`."""
     doubts_empty_deletes: bool = False
 
     def must_give_up(self, deadline: float) -> bool:
@@ -334,9 +336,20 @@ class ClientProcess(ABC):
             if not kinds[0].is_read and outcome.result is not False:
                 for key in written_keys(operation):
                     self.changed_keys.add(key)
-                    context.activity.record_change(result.replica, AcknowledgedChange(completed["time"], called, key))
+                    change = AcknowledgedChange(completed["time"], called, key)
+                    context.activity.record_change(result.replica, change, context.workload.is_resting(key))
         elif outcome.type == "info":
             self.continue_as(next_process(self.process, context.spec.concurrency))
+        return outcome
+
+    def perform_aimed(self, read: Operation, aimed: AimedRead) -> Task[Outcome | None]:
+        """Send a read once, to a replica that does not become the client's own."""
+        selector = ReplicaSelector([aimed.replica], 0, False, rng_for(self.context.seed, "aimed read", self.process))
+        self._marks = {AIMED: True}
+        outcome = yield from self.perform(read, selector, never_retry)
+        self._marks = {}
+        if outcome and aimed.on_outcome:
+            aimed.on_outcome(outcome)
         return outcome
 
     def kinds_of(self, operation: Operation) -> tuple[OperationKind, ...]:
@@ -398,17 +411,12 @@ class WorkloadClient(ClientProcess):
                 return
 
     def _aim(self, planned: Operation) -> Task[Outcome | None] | None:
-        """Return the task that replaces a planned read with a read on a cut-off replica, or None."""
+        """Return the task that replaces a planned read with an aimed read, or None."""
         context = self.context
-        if context.next_aimed_read is None or not context.workload.is_read(planned):
+        if self.is_dedicated_reader or not context.workload.is_read(planned):
             return None
-        aimed = context.next_aimed_read(context.present_replicas)
-        read = aimed and read_of(context.workload, aimed.key)
-        return self._read_once(read, aimed.replica) if aimed and read else None
-
-    def _read_once(self, read: Operation, replica: str) -> Task[Outcome | None]:
-        selector = ReplicaSelector([replica], 0, False, rng_for(self.context.seed, "aimed read", self.process))
-        self._marks = {AIMED: True}
-        outcome = yield from self.perform(read, selector, never_retry)
-        self._marks = {}
-        return outcome
+        for next_read in context.aimed_reads:
+            aimed = next_read(context.present_replicas, self.selector.replica)
+            if aimed and (read := read_of(context.workload, aimed.key)):
+                return self.perform_aimed(read, aimed)
+        return None

@@ -19,6 +19,8 @@ from rashomon.faults.randomness import random_share_for
 from rashomon.harness.history.functions import DELETE
 
 _STEPS = 3
+_MAX_BEFORE_FIRST_DELETE = 14
+"""The number of other operations in the first cycle is limited, so that even rare deletes begin before the first fault."""
 _LATE_EVERY = 3
 """One in this many keys is deleted in a later cycle, when its value may have reached a snapshot."""
 _DELAYS = (1, 3, 10)
@@ -35,7 +37,8 @@ def deletion_step(seed: int, client: int, number: int, other_operations: int) ->
     """Return the step that is operation `number` of a client, or None if that is one of a cycle's `other_operations`."""
     length = _STEPS + other_operations
     # The first cycle is shortened, so that deletes begin early and clients do not delete in step with each other.
-    skipped = int(random_share_for(seed, "first delete", client) * (other_operations + 1))
+    skippable = min(other_operations, _MAX_BEFORE_FIRST_DELETE)
+    skipped = other_operations - skippable + int(random_share_for(seed, "first delete", client) * (skippable + 1))
     cycle, position = divmod(number + skipped, length) if number else (0, 0)
     if position == 0:
         return DeletionStep("write", cycle)

@@ -181,8 +181,7 @@ class KeyedWorkload(Workload):
         return f"{self.key_prefix}{group}.{'r' if is_resting else ''}{index}"
 
     def is_resting(self, key: str) -> bool:
-        """Return whether the key is a resting key, which clients visit only briefly."""
-        return key.rpartition(".")[2].startswith("r")
+        return ".r" in key
 
     def epoch(self, process: int, number: int) -> int:
         """Return which of its group's successive main keys (`k0.0`, `k0.1`, ...) the process uses at operation

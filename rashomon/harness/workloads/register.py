@@ -87,13 +87,14 @@ class RegisterOptions(StoredValueOptions):
         default=0.0,
         description="The weight of deletes, relative to `read`, `write` and `cas`. Each delete has a separate key, which its "
         "client writes and reads first, and which then stays deleted. This finds the anomaly `resurrected key`. Only the "
-        "first 20 clients delete keys. `rashomon explore` sets this option if the client and the checkers support deletes.",
+        "first 20 clients delete keys. If the client and the checkers support deletes, a campaign sets it to 0.2, "
+        "or to less if the run is longer than a minute. `rashomon explore` sets it to 1.",
     )
     single_write: Weight | None = Field(
         default=None,
         description="The weight of writes to keys that are written only once, relative to `read`, `write` and `cas`. No "
         "conflict can explain the loss of such a write. Only the first 20 clients send them. The default is the weight of "
-        "`delete`, or 1 with `consistency: eventual`.",
+        "`delete`, or 1 with `consistency: eventual`. A campaign without deletes sets it instead of `delete`.",
     )
     single_overwrite: Weight = Field(
         default=0.0,

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 import re
 import threading
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
@@ -36,6 +36,7 @@ class AcknowledgedChange(NamedTuple):
 class AimedRead(NamedTuple):
     replica: str
     key: str
+    on_outcome: Callable[[Outcome], None] | None = None
 
 
 class ReplicaActivity:
@@ -64,6 +65,7 @@ class ReplicaActivity:
         self._served: dict[str, int] = {}
         """For each replica that has completed an operation, the invocation time of its last success."""
         self._change_by_replica: dict[str, AcknowledgedChange] = {}
+        self._resting_changes: list[AcknowledgedChange] = []
         self._early_errors: dict[str, dict[str, int]] = {}
         """For each replica, the errors that it returned before the first fault, each with the time of its first
         occurrence.
@@ -95,9 +97,16 @@ class ReplicaActivity:
         if outcome.type != "ok":
             self.record(replica, outcome, -2 * _FAULT_MARGIN_NS)
 
-    def record_change(self, replica: str, change: AcknowledgedChange) -> None:
+    def record_change(self, replica: str, change: AcknowledgedChange, is_resting: bool = False) -> None:
         with self._lock:
             self._change_by_replica[replica] = change
+            if is_resting:
+                self._resting_changes.append(change)
+
+    def first_resting_change(self, since: int) -> AcknowledgedChange | None:
+        """Return the first change of a resting key that was called after `since`."""
+        with self._lock:
+            return next((change for change in self._resting_changes if change.called >= since), None)
 
     def latest_change(self, without: Collection[str] = ()) -> AcknowledgedChange | None:
         """Return the last change that any replica has acknowledged, except for the replicas in `without`."""

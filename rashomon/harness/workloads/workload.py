@@ -105,7 +105,7 @@ class WorkloadTraits:
     """
     delete_options: Mapping[str, Any] = field(default_factory=dict)
     """The options that make the workload delete keys. `rashomon explore` adds them if the system and the checkers support
-    deletes.
+    deletes. A campaign adds only the option `delete`, with a lower weight.
     """
 
 
@@ -385,6 +385,10 @@ class Workload(ABC):
 
     def asks_any_replica(self, operation: Operation) -> bool:
         """Return whether the operation may be sent to any replica, even if clients normally use the leader."""
+        return False
+
+    def is_resting(self, key: str) -> bool:
+        """Return whether clients visit a key only briefly, so that a later change rarely hides what happened to it."""
         return False
 
     def round_trip(self, process: int, number: int) -> Generator[tuple[str, Operation], Outcome, None]:

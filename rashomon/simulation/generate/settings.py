@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pydantic import BaseModel
 
 from rashomon.harness.campaign.checks import checker_names
-from rashomon.harness.campaign.defaults import options_for_search
+from rashomon.harness.campaign.defaults import OWN_KEY_OPTIONS, OWN_KEY_WEIGHT, options_for_search
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.spec.run import ExploreSpec, Named, RunSpec
@@ -46,6 +46,9 @@ def randomize_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
     needs_distinct_values = has_bursts or any(checker.needs_distinct_values for checker in checkers)
     if needs_distinct_values and "near_values" not in workload.options:
         randomized.options.pop("near_values", None)
+    for name in OWN_KEY_OPTIONS:  # most runs have none of these operations, and the others have many
+        if name not in workload.stated and 0 < workload.options.get(name, 0) <= OWN_KEY_WEIGHT:
+            del randomized.options[name]
     if run_rng(seed, "deletes").random() < _SHARE_WITH_DELETES:
         randomized.options.update(options_for_search(case))
     return randomized

@@ -17,7 +17,7 @@ from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.checkers.run.conditions import Conditions
 from rashomon.harness.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
-from rashomon.harness.history.events import FINAL_READS, Event
+from rashomon.harness.history.events import AIMED, FINAL_READS, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.trace import Step
 from rashomon.harness.spec.run import (
@@ -134,6 +134,7 @@ def _operations(spec: RunSpec, events: Sequence[Event]) -> list[ScenarioOperatio
                 f=event["f"],
                 key=event["key"],
                 value=event["value"],
+                aimed=AIMED in event,
             )
         )
         if len(operations) == MAX_SCENARIO_OPERATIONS:
@@ -167,7 +168,7 @@ def _faults(simulated: SimulationResult) -> list[ScenarioFault]:
                 ScenarioFault(
                     fault=planned.fault,
                     options=options,
-                    at_seconds=planned.at_seconds,
+                    at_seconds=injection.begun_at / 1e9,
                     until_seconds=until,
                     seed=planned.seed,
                 )

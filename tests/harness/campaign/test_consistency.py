@@ -54,8 +54,8 @@ def test_causality_is_checked_for_clients_that_keep_their_replica(load, model):
     assert "causal" not in checker_names(load(description={"consistency": model}, consistency="eventual"))
 
 
-def test_a_campaign_without_the_new_keys_stores_neither_option(load):
-    assert not {"delete", "single_write", "single_overwrite"} & load().workload.options.keys()
+def test_a_linearizable_store_gets_no_single_overwrites(load):
+    assert "single_overwrite" not in load().workload.options
 
 
 def test_other_workloads_are_replaced_or_rejected(load):

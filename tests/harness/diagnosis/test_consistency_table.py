@@ -228,7 +228,7 @@ No results for "deletes are kept", "pause" and "crash".
 
 <details><summary>What was not tested</summary>
 
-- "deletes are kept" under no fault and network: No key was deleted early enough. The client needs a `delete`, and a campaign needs the option `delete` of `register`.
+- "deletes are kept" under no fault and network: No key was deleted early enough. Give the client a `delete`, or raise the option `delete` of `register`.
 
 </details>
 

@@ -26,6 +26,7 @@ from rashomon.harness.history.counts import (
     LEADER_HITS,
     MISSED_WRITES,
     RESTARTS_FROM_DISK,
+    TOTAL_OUTAGES,
     WRITES_DURING,
 )
 from rashomon.harness.history.faults import EXITED
@@ -87,9 +88,8 @@ def test_a_restart_of_all_tests_the_data_and_that_of_one_replica_tests_the_recov
     one.send("write", "b", 2)
     one.send("delete", "b")
     finished(outage(one, power=power, **FOLLOWER))
-    assert [one.lacks(name, kind, MISSED_WRITES) for name in (WRITES, DELETES, RECOVERY)] == [
-        "all replicas down"
-    ] * 2 + [""]
+    assert [one.lacks(name, kind, TOTAL_OUTAGES) for name in (WRITES, DELETES)] == ["all replicas down"] * 2
+    assert one.lacks(RECOVERY, kind, MISSED_WRITES) == ""
 
 
 def cut_off(replica, role, leaders, peers=ALL, **spec):
@@ -139,7 +139,7 @@ def test_only_verified_kills_count_as_down(second):
     run.inject(targets=["n3"], **second)
     run.heal()
     run.heal()
-    assert finished(run).unmet(WRITES, "crash") == "all replicas down"
+    assert finished(run).lacks(WRITES, "crash", TOTAL_OUTAGES) == "all replicas down"
 
 
 def test_writes_after_the_total_outage_are_not_tested_by_it():
@@ -160,7 +160,7 @@ def test_replicas_that_were_down_one_after_the_other_could_restore_each_other():
     run.inject("kill", ["n3"])
     run.heal()
     run.heal()
-    assert finished(run).unmet(WRITES, "crash") == "all replicas down"
+    assert finished(run).lacks(WRITES, "crash", TOTAL_OUTAGES) == "all replicas down"
 
 
 @pytest.mark.parametrize(("fault", "kind"), [("partition", "network"), ("pause", "pause"), ("kill", "crash")])
@@ -554,7 +554,7 @@ def test_a_repeat_need_not_meet_the_rules_about_the_schedule():
     guarantees = finished(outage(run, writes=False, **LEADER)).guarantees()
     assert guarantees.passed_kinds(WRITES) == guarantees.passed_kinds(RECOVERY) == {"no fault", "network", "crash"}
     assert run.guarantees(is_sound=False).passed_kinds(WRITES) == set()
-    assert replace(guarantees, passed={}).passed_kinds(WRITES) == {"no fault", "network"}
+    assert replace(guarantees, passed={}).passed_kinds(RECOVERY) == {"crash"}
 
 
 def test_a_stale_read_is_fixed_if_the_writes_now_wait_but_not_if_no_read_looks_for_it():

@@ -26,8 +26,8 @@ BY_GUARANTEE = {
 BY_KIND = {"power loss": {"tracked files", "reached data"}}
 STOPS = ("crash", "power loss")
 BY_CELL = {
-    WRITES: {kind: {"all replicas down"} for kind in STOPS},
-    DELETES: {kind: {"all replicas down"} for kind in STOPS},
+    WRITES: {"power loss": {"all replicas down"}},
+    DELETES: {"power loss": {"all replicas down"}},
     READS: {kind: {"cut-off read"} for kind in ("network", "pause")},
 }
 
@@ -68,7 +68,7 @@ def test_the_cells_that_each_zero_limits():
         "lasting overwrite": ({WRITES}, STOPS),
         "recent write": (kept, STOPS),
         "clean exit": (kept, {"restart"}),
-        "all replicas down": (kept, {"restart"}),
+        "all replicas down": (kept, {"restart", "crash"}),
         "disk error": (kept, {"disk"}),
         "restart from disk": (kept, {"disk"}),
         **{f"writing transaction at {level}": ({ISOLATED}, FAULT_KINDS) for level in SQL_LEVELS},

@@ -26,7 +26,7 @@ def test_the_faults_wait_for_an_election_but_not_for_a_wrong_request(tmp_path, s
     runtime = ThreadRuntime(threading.Event(), lambda: store)
     clients = Clients(make_workload(spec), spec.clients, ["n1"], 1, history.append, runtime)
     changes = []
-    nemesis = SimpleNamespace(plan=[], start=lambda triggered: changes.append(clients.activity.latest_change()))
+    nemesis = SimpleNamespace(plan=[], start=lambda *arguments: changes.append(clients.activity.latest_change()))
     controls = PhaseControls(formation_seconds=600)
     opening = Opening(
         spec, SimpleNamespace(history=history, restart_seconds=0), controls, clients, nemesis, None, lambda: False

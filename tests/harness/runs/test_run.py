@@ -597,7 +597,7 @@ def test_a_run_with_other_operations_or_targets_differs(tmp_path: Path) -> None:
         execute(tmp_path / name, spec_of(checks=ALWAYS_VALID, nemesis=KILLS, duration_seconds=0.4))
     path = tmp_path / "two" / "history.jsonl"
     lines = path.read_text("utf-8").splitlines()
-    place = next(place for place, line in enumerate(lines) if '"invoke"' in line and '"f":"read"' in line)
+    place = next(place for place, line in enumerate(lines) if '"invoke"' in line and '"f":"write"' in line)
     path.write_text("\n".join([*lines[:place], lines[place].replace('"key":"k', '"key":"q'), *lines[place + 1 :]]))
     assert any("differs" in sentence for sentence in compare_runs(tmp_path / "one", tmp_path / "two").sentences)
     place = next(place for place, line in enumerate(lines) if '"targets"' in line)

@@ -245,6 +245,8 @@ def serial_history(workload: Workload, ignores: str = "") -> list[dict[str, Any]
             result = store.get(key)
         elif operation["f"] == "write":
             store[key] = value
+        elif operation["f"] == "delete":
+            del store[key]
         elif result := store.get(key) == value[0] or ignores == ("existing" if key in store else "missing"):
             store[key] = value[1]
         workload.observe(operation, result, memories[process])

@@ -6,12 +6,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from rashomon.faults.partial_writes import FileState
+from rashomon.harness.campaign.defaults import SINGLE_WRITE
 from rashomon.harness.crash_points import ANY, MAX_POINTS
 from rashomon.harness.diagnosis.fault_kinds import RESTART
 from rashomon.harness.explore.real.choice import PARTIAL_WRITES, FaultItem, RunChoice, points_of, split_named
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import POINT_RUNS
-from rashomon.harness.explore.real.subject import SINGLE_WRITE, Subject
+from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.spec.trigger import MAX_CALL_PATTERNS
 from rashomon.harness.workloads.value_kinds import ValueKind
 

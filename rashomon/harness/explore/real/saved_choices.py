@@ -10,6 +10,7 @@ import json
 from dataclasses import replace
 from typing import Any
 
+from rashomon.harness.campaign.defaults import SINGLE_WRITE
 from rashomon.harness.explore.real.choice import (
     BALLAST_MIB,
     PARTIAL_WRITES,
@@ -23,7 +24,7 @@ from rashomon.harness.explore.real.earlier_formats import FORMER_WORKLOAD_OPTION
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, MILD_LATENCY, OPTIONAL_PATTERNS, PROMOTIONS
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
-from rashomon.harness.explore.real.subject import SINGLE_WRITE, Subject
+from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE
 

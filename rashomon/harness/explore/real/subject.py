@@ -15,7 +15,7 @@ from typing import Any
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.campaign.consistency import workload_for_promise
-from rashomon.harness.campaign.defaults import distinct_workloads, functions_of, options_for_search
+from rashomon.harness.campaign.defaults import distinct_workloads, functions_of, own_key_options
 from rashomon.harness.campaign.ignored_settings import ignored_in_faults
 from rashomon.harness.campaign.load import parse_generated_json
 from rashomon.harness.campaign.requirements import check_upgrades
@@ -59,7 +59,6 @@ _NOT_KEPT = (
     "replicas",
     "require",
 )
-SINGLE_WRITE = "single_write"
 WITHOUT_MODEL = {"checkers": ["availability"]}
 """The `checks` of a test of values."""
 _DEFAULT_REPLICAS = 3
@@ -279,9 +278,7 @@ class Subject:
         """Return the options with which a workload also deletes keys, or at least leaves some writes alone."""
         if (case := self._case_with(workloads=named(workload, stated))) is None:
             return {}  # the runs are rejected for the same reason
-        has_option = SINGLE_WRITE in WORKLOADS[workload].Options.model_fields
-        writes_once = {SINGLE_WRITE: 1} if has_option and case.workload.options.get("write") else {}
-        return options_for_search(case) or writes_once
+        return own_key_options(case)
 
     def with_flow(self, options: Mapping[str, Any], seed: int, faults: Sequence[FaultItem] = ()) -> RunChoice:
         """Return a run of the workload `flows` with these options."""
