@@ -19,11 +19,14 @@ server that has `/rashomon/apply`, such as the embedded server, changes all link
 
 from __future__ import annotations
 
+import socket
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
+from http.client import HTTPConnection, HTTPException
+from io import BytesIO
 from typing import Any, Final, NamedTuple
 
 import requests
@@ -115,6 +118,24 @@ class _Server:
             _current_server.reset(token)
 
 
+class _ConnectedServer(_Server):
+    """A server that is reached over an open socket, for one call. `token` is the server's `TOXIPROXY_AUTH_TOKEN`, if any."""
+
+    def __init__(self, connection: socket.socket, token: str) -> None:
+        self._connection = HTTPConnection(*connection.getpeername())
+        self._connection.sock = connection
+        self._headers = {"Authorization": f"Bearer {token}"} if token else {}
+        self.address = f"{self._connection.host}:{self._connection.port}"
+
+    def request(self, method: str, path: str, json: Any = None) -> requests.Response:
+        self._connection.request(method, path, headers=self._headers)
+        response = requests.Response()
+        with self._connection.getresponse() as raw:
+            response.status_code = raw.status
+            response.raw = BytesIO(raw.read())
+        return response
+
+
 _current_server: ContextVar[_Server] = ContextVar("_current_server")
 
 
@@ -178,7 +199,7 @@ class ToxiproxyNetwork:
         self._wanted = dict.fromkeys(self._proxies, CLEAR)
         self._tainted: str | None = None
         self.server_name: str | None = None
-        """The server's name and version, such as `Toxiproxy 2.12.0`. None until the network is connected."""
+        """The server's name and version, such as `Toxiproxy 2.13.0`. None until the network is connected."""
         self._can_apply = False
         """Whether the server has `/rashomon/apply`."""
         self._closing = threading.Event()
@@ -372,6 +393,16 @@ def describe_server(response: Mapping[str, Any]) -> str:
     """Return a server's name and version, given its response to `GET /version`."""
     embedded = f"Rashomon's embedded proxy (Toxiproxy API {response['version']})"
     return embedded if "apply" in response.get("extensions", ()) else f"Toxiproxy {response['version']}"
+
+
+def read_proxies(connection: socket.socket, token: str = "") -> list[ProxyAddress]:
+    """Return the proxies of the server at the other end of a socket. Raises `NetworkError` if it is another kind of server."""
+    server = _ConnectedServer(connection, token)
+    try:
+        with server.used_by_client():
+            return [ProxyAddress(proxy.listen, proxy.upstream) for proxy in toxiproxy.Toxiproxy().proxies().values()]
+    except (HTTPException, ValueError, TypeError, KeyError, AttributeError) as error:
+        raise NetworkError(f"the server at {server.address} is not a Toxiproxy server") from error
 
 
 def wait_for_server(host: str, port: int, timeout_seconds: float) -> str:

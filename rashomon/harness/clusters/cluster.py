@@ -284,11 +284,13 @@ class RealCluster:
                 return
             deadline = time.monotonic() + self.ready_seconds
         places = [self._replicas.places[replica] for replica in self.replicas]
+        self.host.install_code(self.system)
         self.system.begin_run(places, run, seed, deadline - time.monotonic())
         health.wait_until_healthy(self._replicas, deadline)
         self.scripts.wait_until_ready()
         if self.supervisor:
             self.supervisor.begin_run()
+        self.network.find_proxies()
         if self.host.real_disks is not None:
             self.host.real_disks.begin_workload()
 

@@ -21,6 +21,7 @@ from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.client_observations import misunderstanding, requests_sent, shared_state
 from rashomon.harness.checkers.run.conditions import CALLS_WORKED, STAYED_INSIDE, condition_event
+from rashomon.harness.checkers.run.fault_evidence import bypassed_faults
 from rashomon.harness.checkers.run.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
 from rashomon.harness.checkers.run.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.clusters.cluster import RealCluster
@@ -331,6 +332,8 @@ class RealRun:
     def _record_outside_uses(self, cluster: RealCluster, history: HistoryWriter) -> None:
         if blocked := cluster.network.blocked_connections():
             history.append(condition_event(STAYED_INSIDE, blocked))
+        if bypass := cluster.network.describe_bypass():
+            history.append(bypassed_faults(bypass))
         for note in describe_unobserved(cluster.network.outside_uses()):
             announce(note)
             self._record.note(note)

@@ -9,7 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.fault_evidence import FaultsChecker, describe_failed_healings
+from rashomon.harness.checkers.run.fault_evidence import FaultsChecker, bypassed_faults, describe_failed_healings
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection
 from tests.support.snapshots import wording
@@ -76,6 +76,20 @@ def test_one_verified_fault_is_enough() -> None:
 def test_each_kind_of_fault_has_to_take_effect_unless_it_was_masked(others: list[Event], verdict: str) -> None:
     result = check(*injected(2, False, "disk-full"), *others)
     assert (result.verdict, "disk-full #2: detail 2" in result.sentence) == (verdict, verdict == "unknown")
+
+
+@pytest.mark.parametrize(("began", "ended", "verdict"), [(5, 11, "unknown"), (19, 30, "unknown"), (5, 30, "valid")])
+def test_only_a_fault_throughout_its_duration_excuses_one_without_effect(began: int, ended: int, verdict: str) -> None:
+    partition, kill = injected(1, False, "partition"), injected(2)
+    for event, time in zip([*partition, *kill], (10, 10, 20, 20, began, began, ended, ended), strict=True):
+        event["time"] = time
+    assert check(*partition, *kill).verdict == verdict
+
+
+@pytest.mark.parametrize("effective", [True, False])
+def test_traffic_that_bypassed_the_faults_is_the_reason_for_unknown(effective: bool) -> None:
+    result = check(*injected(1, effective, "partition"), bypassed_faults("the links go through gateway"))
+    assert (result.verdict, result.sentence) == ("unknown", "the links go through gateway")
 
 
 @pytest.mark.parametrize(

@@ -30,6 +30,7 @@ UNTRACKED_FILES = "untracked_files"
 """The statistic that lists the data files which a power loss could not roll back, if only they make the verdict `unknown`."""
 PARTLY_TESTED = "is_partly_tested"
 """The statistic that is true if only a kind of fault or a maintenance task that never worked makes the verdict `unknown`."""
+_BYPASSED = "bypassed_faults"
 _MAX_LISTED = 3
 _PROOFS: tuple[Proof, ...] = ("verified", "ineffective", "unverified", "failed", "unfinished")
 
@@ -39,8 +40,9 @@ class FaultsChecker(Checker):
     were healed.
 
     The verdict is `unknown` if faults were configured but none could be verified, because such a run proves nothing.
-    It is also `unknown` if a kind of fault or a maintenance task never worked, and failed at least once while no
-    other fault was in effect, or if a power loss could not roll back a file that may have data.
+    It is also `unknown` if a kind of fault or a maintenance task never worked, and failed at least once without
+    another fault being in effect throughout, if traffic between replicas bypassed the faults on their links, or if a
+    power loss could not roll back a file that may have data.
     """
 
     name = "faults"
@@ -63,9 +65,12 @@ class FaultsChecker(Checker):
                 "would go unnoticed: keep the data in the replica's directory, or in a separate volume, without "
                 "direct I/O or memory mappings, or test kills without `power`"
             )
-        if verdict == "valid" and (problem := _ineffective_fault(injections) or _failing_task(history, injections)):
+        bypass = next((str(event["value"]) for event in history if event.get(_BYPASSED)), "")
+        problem = bypass or _ineffective_fault(injections) or _failing_task(history, injections)
+        if verdict == "valid" and problem:
             statistics[PARTLY_TESTED] = True
             verdict, sentence = "unknown", problem
+        sentence = bypass or sentence
         if failure := describe_failed_healings(injections):
             sentence += f"; {failure}"
         unmet = None if verdict == "valid" else TEST_SOUND
@@ -77,7 +82,8 @@ def _ineffective_fault(injections: Sequence[RecordedInjection]) -> str:
     effective = {injection.fault for injection in injections if injection.had_effect or injection.proof == "unverified"}
     for attempt in injections:
         is_miss = attempt.proof in ("ineffective", "failed") and attempt.fault not in effective
-        if is_miss and not _is_masked(attempt.begun_at, attempt.ended or attempt.began, injections):
+        ended = attempt.began if attempt.proof == "failed" else attempt.healing_at or attempt.began
+        if is_miss and not _is_masked(attempt.began, ended, injections):
             return (
                 f"{attempt.fault} never took effect, and no other fault explains that ({attempt.title}: "
                 f"{attempt.detail}): correct its options, make the run longer, or remove it"
@@ -99,9 +105,9 @@ def _failing_task(history: Sequence[Event], injections: Sequence[RecordedInjecti
 
 
 def _is_masked(began: int, ended: int, injections: Sequence[RecordedInjection]) -> bool:
-    """Return whether a fault was in effect during a period. A replica that a disk fault has ended may stay down."""
+    """Return whether a fault was in effect throughout a period. A replica that a disk fault has ended may stay down."""
     return any(
-        fault.begun_at <= ended and (fault.ended is None or fault.exited or began <= fault.ended)
+        fault.begun_at <= began and (fault.exited or ended <= fault.ended_or_never)
         for fault in injections
         if fault.may_have_had_effect
     )
@@ -116,6 +122,11 @@ def untracked_files(injections: Sequence[RecordedInjection]) -> list[str]:
 def never_triggered(sentence: str) -> Event:
     """Return an event that records that a fault was never injected because its trigger event did not occur."""
     return harness_event("note", sentence, never_triggered=True)
+
+
+def bypassed_faults(sentence: str) -> Event:
+    """Return an event that records that traffic between replicas took a way on which their faults could not reach it."""
+    return {**harness_event("note", sentence), _BYPASSED: True}
 
 
 def describe_failed_healings(injections: Sequence[RecordedInjection]) -> str:

@@ -40,8 +40,6 @@ from rashomon.harness.clusters.executables.wire import ECHO_PORT, PacketForwarde
 
 _SIOCADDRT, _RTF_UP, _RTF_HOST = 0x890B, 0x1, 0x4
 _START_SECONDS = 30.0
-USED_LINKS = "used links"
-"""The file in which the forwarder lists each link on which a program has opened a TCP connection."""
 
 
 class ContainerNetwork(PacketForwarder):
@@ -68,10 +66,8 @@ class ContainerNetwork(PacketForwarder):
         self.outside_rules = rules
         self.containers = containers
         self.holders: dict[str, socket.socket] = {}
-        self.used: set[bytes] = set()
-        self.client_ports: set[tuple[str, int]] = set()
-        """The containers and ports to which the clients or the harness have tried to connect."""
-        Path(USED_LINKS).touch()
+        self.connections: set[tuple[str, str, int]] = set()
+        """The source, the target and the port of each TCP connection that a program has tried to open."""
         Path(CONNECTIONS).mkdir()
 
     def create(self) -> None:
@@ -106,16 +102,25 @@ class ContainerNetwork(PacketForwarder):
 
     def open_connection(self, addresses: bytes, ports: bytes) -> None:
         super().open_connection(addresses, ports)
-        if self.names.get(addresses[:4]) in self.namespaces and int.from_bytes(ports[2:]) != ECHO_PORT:
-            self.client_ports.add((self.names[addresses[4:]], int.from_bytes(ports[2:])))
-        if addresses not in self.used and int.from_bytes(ports[2:]) != ECHO_PORT and addresses[:4] in self.names:
-            self.used.add(addresses)
-            with Path(USED_LINKS).open("a", encoding="utf-8") as file:
-                file.write(f"{self.names[addresses[:4]]}->{self.names[addresses[4:]]}\n")
+        if addresses[:4] in self.names and (port := int.from_bytes(ports[2:])) != ECHO_PORT:
+            self.connections.add((self.names[addresses[:4]], self.names[addresses[4:]], port))
 
     def handle_request(self, request: dict[str, Any]) -> None:
-        if "client_ports" in request:
-            print(json.dumps({"id": request["id"], "ports": sorted(self.client_ports)}), flush=True)
+        if "upstreams" in request:
+            self.upstreams = {
+                address + port.to_bytes(2): self.addresses[upstream]
+                for proxy, port, upstream in request["upstreams"]
+                for address, name in self.names.items()
+                if name == proxy
+            }
+            self.relayed_links = {
+                (proxy[:4], address)
+                for proxy, upstream in self.upstreams.items()
+                for address, name in self.names.items()
+                if name == self.names[upstream]
+            }
+        if request.keys() & {"connections", "upstreams"}:
+            print(json.dumps({"id": request["id"], "connections": sorted(self.connections)}), flush=True)
             return
         if measured := request.get("ping") or request.get("probe"):
             with self._in_shared_network(*measured[:2]):

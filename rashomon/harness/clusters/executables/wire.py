@@ -112,6 +112,10 @@ class PacketForwarder:
         self.devices: dict[Address, int] = {}
         self.client_device: int | None = None
         self.rules: dict[tuple[Address, Address], Rule] = {}
+        self.upstreams: dict[bytes, Address] = {}
+        """The member behind each proxy, by the proxy's address and port."""
+        self.relayed_links: set[tuple[Address, Address]] = set()
+        """The links from those proxies to their members."""
         self.free_at: dict[tuple[Address, Address, bool], float] = {}
         """For each direction of a bandwidth-limited link, the time at which all its queued packets will have been sent.
         The key is `(source, target, is_response)`.
@@ -193,7 +197,7 @@ class PacketForwarder:
             if self.forwarder:
                 self.open_port(destination, packet[start + 2 : start + 4], self.forwarder)
         has_rule = self.rules and ((source, destination) in self.rules or (destination, source) in self.rules)
-        is_examined = has_rule or self.tracker.recorder or self.tracker.follows_always
+        is_examined = has_rule or self.upstreams or self.tracker.recorder or self.tracker.follows_always
         if self.log:
             self.log.add(time.monotonic_ns(), packet_log.SENT if is_examined else _PASSED, packet)
         if is_examined:
@@ -240,6 +244,12 @@ class PacketForwarder:
         link = (addresses[4:], addresses[:4]) if is_response else (addresses[:4], addresses[4:])
         if is_response and packet[9] == _TCP and packet[start + 13] & _RST and not any(packet[start + 4 : start + 8]):
             self.refusals.add(link)  # a closed port answers with the sequence number 0 (RFC 9293, section 3.10.7.1)
+        if link in self.relayed_links and link not in self.rules:  # the connection to the proxy stands for both
+            self.write(target, packet)
+            return
+        if upstream := self.upstreams.get(link[1] + (ports[:2] if is_response else ports[2:])):
+            self.used_links.add((link[0], upstream))
+            link = max((link[0], upstream), link, key=self.severity)
         rule = self.rules.get(link)
         is_probe = packet[9] == _UDP and ports[2:] in self.probe_ports
         self.is_measurement = is_probe or _ECHO in (ports[:2], ports[2:])
@@ -264,6 +274,12 @@ class PacketForwarder:
             self.call_at(due, lambda: self.write(target, packet))
         elif due is not None:
             self.write(target, packet)
+
+    def severity(self, link: tuple[Address, Address]) -> tuple[bool, bool]:
+        """Rank the two links of a connection to a proxy: a link that is cut comes first, and then one with another fault."""
+        rule = self.rules.get(link)
+        modes = {rule["requests"]["mode"], rule["responses"]["mode"]} if rule else set()
+        return not modes.isdisjoint(("drop", "refuse")), rule is not None
 
     def apply_packet_faults(
         self, packet: bytes, target: int, link: tuple[Address, Address], due: float, rule: Rule

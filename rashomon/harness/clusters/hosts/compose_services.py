@@ -15,6 +15,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from io import BytesIO
+from itertools import permutations
 from pathlib import Path
 from typing import Any
 
@@ -99,7 +100,6 @@ class Services(Host):
         """
         self.guarded: dict[str, list[str]] = {}
         """The IP addresses of all containers with a holder, by name."""
-        self.gateways: list[str] = []
         self.allowed_hosts = system.description.outside_hosts
         self.unguarded: list[OutsideAccess] = []
         """The allowed ways to outside servers on which connections cannot be seen."""
@@ -252,7 +252,6 @@ class Services(Host):
                 log = self._open_engine.end_of_log(self.holder(name))
                 raise ClusterError(f"cannot create a separate network for {name}: {last_line(log)}", replica=name)
         self.guarded = {name: list(addresses.values()) for name, addresses in addresses_by_name.items()}
-        self.gateways = self._open_engine.gateways()
         linked = {name: addresses for name, addresses in addresses_by_name.items() if self.instances[name].networks}
         self.networks = {
             name: {
@@ -261,6 +260,10 @@ class Services(Host):
             }
             for name, addresses in linked.items()
         }
+        # Replicas that share a network only with their proxy still need a route for the pings that verify a fault.
+        for source, target in permutations(linked.keys() - self.services.others, 2):
+            if linked[source].keys().isdisjoint(linked[target]):
+                next(iter(self.networks[source].values())).append(self.guarded[target][0])
 
     # Containers
 

@@ -94,6 +94,9 @@ class Host(ABC):
         """
         return place
 
+    def install_code(self, system: System) -> None:  # noqa: B027
+        """Give running replicas the user's classes before a run, if they cannot import them from this machine."""
+
     @abstractmethod
     def start(self, place: Place, system: System) -> None:
         """Start a stopped or new replica with its existing data. Do not wait for the replica to respond."""

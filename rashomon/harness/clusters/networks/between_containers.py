@@ -14,14 +14,15 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 
-from rashomon.faults.cluster import CLIENT, Link, NetworkError
+from rashomon.faults.cluster import CLEAR, CLIENT, NO_PACKET_FAULTS, Condition, Link, NetworkError, PacketFaults
 from rashomon.faults.services import every_link
 from rashomon.harness.clusters.children import Children
-from rashomon.harness.clusters.executables.container_network import USED_LINKS
+from rashomon.harness.clusters.executables.outside_rules import OutsideRules
 from rashomon.harness.clusters.hosts.compose_services import Services
 from rashomon.harness.clusters.hosts.docker.holder import PYTHON
 from rashomon.harness.clusters.networks.namespaces import Namespaces
-from rashomon.harness.clusters.networks.outside import OutsideUse, read_uses, rules_for
+from rashomon.harness.clusters.networks.outside import OutsideUse, read_uses
+from rashomon.harness.clusters.networks.own_proxies import OwnProxies
 from rashomon.harness.systems.system import HARNESS
 from rashomon.harness.text import join_names
 
@@ -37,6 +38,8 @@ class NamespacesOfServices(Namespaces):
     def __init__(self, replicas: Sequence[str], host: Services, children: Children) -> None:
         super().__init__(replicas, children)
         self._host = host
+        self._proxies = OwnProxies(host, self.replicas, self.connect_from)
+        self._has_faulted_replica_links = False
 
     def _addresses(self) -> dict[str, str]:
         return {replica: next(iter(networks)) for replica, networks in self._host.networks.items()} | _CLIENTS
@@ -51,8 +54,32 @@ class NamespacesOfServices(Namespaces):
 
     def used_links(self) -> set[Link]:
         """Return the links on which a program has opened a TCP connection."""
-        names = (self._host.directory / USED_LINKS).read_text("utf-8").split()
-        return {link for link in self._links() if str(link) in names}
+        return {Link(source, target) for source, target, _ in self.wire.connections()}.intersection(self._links())
+
+    def find_proxies(self) -> None:
+        self.wire.set_upstreams([(*proxy, replica) for proxy, replica in self._proxies.read().items()])
+
+    def apply(self, changes: Mapping[Link, Condition]) -> None:
+        super().apply(changes)
+        self._include_proxies([link for link, condition in changes.items() if condition != CLEAR])
+
+    def set_packet_faults(self, changes: Mapping[Link, PacketFaults]) -> None:
+        super().set_packet_faults(changes)
+        self._include_proxies([link for link, faults in changes.items() if faults != NO_PACKET_FAULTS])
+
+    def _include_proxies(self, faulty_links: Sequence[Link]) -> None:
+        """Extend new faults to the proxies that the project has created or changed since the run began."""
+        if any(set(link).issubset(self.replicas) for link in faulty_links):
+            self._has_faulted_replica_links |= all(
+                set(link).isdisjoint(self._host.services.others) for link in faulty_links
+            )
+            self.find_proxies()
+
+    def describe_bypass(self) -> str | None:
+        with suppress(NetworkError):  # the run is tainted then
+            if self._has_faulted_replica_links:
+                return self._proxies.describe_unattributed(self.wire.connections())
+        return None
 
     def outside_uses(self) -> list[OutsideUse]:
         if self._wire is None:
@@ -76,8 +103,9 @@ class NamespacesOfServices(Namespaces):
     def _describe_wrong_port(self) -> str | None:
         """Return a sentence about a container that listens, but on none of the ports that the clients have tried."""
         ports_by_name: dict[str, list[int]] = {}
-        for name, port in self._wire.client_ports() if self._wire else ():
-            ports_by_name.setdefault(name, []).append(port)
+        for source, name, port in self._wire.connections() if self._wire else ():
+            if source in _CLIENTS:
+                ports_by_name.setdefault(name, []).append(port)
         for name, tried in ports_by_name.items():
             listening = self._host.listening_ports(name) if name in self._host.instances else []
             if listening and set(tried).isdisjoint(listening):
@@ -94,6 +122,6 @@ class NamespacesOfServices(Namespaces):
             "addresses": _CLIENTS,
             "containers": host.networks,
             "guarded": host.guarded,
-            "rules": asdict(rules_for(host.compose_file, host.allowed_hosts, host.gateways)),
+            "rules": asdict(OutsideRules(host.allowed_hosts)),
         }
         return [*PYTHON, json.dumps(config)]

@@ -53,7 +53,7 @@ class ClusterNetwork(ABC):
 
     @property
     def proxy_server(self) -> str | None:
-        """The name and version of the proxy server that carries the links, such as `Toxiproxy 2.12.0`. None if the
+        """The name and version of the proxy server that carries the links, such as `Toxiproxy 2.13.0`. None if the
         network has no proxies, or is not connected.
         """
         return None
@@ -65,6 +65,9 @@ class ClusterNetwork(ABC):
 
     def connect(self) -> None:  # noqa: B027
         """Activate all links, without any impairment. Called while the replicas are starting."""
+
+    def find_proxies(self) -> None:  # noqa: B027
+        """Learn which links go through proxies that belong to the system. Called when the replicas have started."""
 
     def close(self) -> None:  # noqa: B027
         """Stop controlling the links. The processes that carry the links are not stopped, because the host manages
@@ -156,6 +159,10 @@ class ClusterNetwork(ABC):
     def blocked_connections(self) -> str | None:
         """Return a message about the connections to outside servers that were blocked, or None if there are none."""
         return describe_blocked(self.outside_uses())
+
+    def describe_bypass(self) -> str | None:
+        """Return a message if links between replicas had faults that could not reach a part of their traffic, or None."""
+        return None
 
     def explain_failed_start(self, message: str) -> str:
         """Return the message of a failed start, with the part that the network may have had in the failure."""

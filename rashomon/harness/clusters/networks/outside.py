@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.harness.clusters.executables.outside_guard import CONNECTIONS
-from rashomon.harness.clusters.executables.outside_rules import OutsideConnection, OutsideRules
+from rashomon.harness.clusters.executables.outside_rules import OutsideConnection
 from rashomon.harness.text import join_names, list_names
 
 
@@ -17,11 +17,6 @@ class OutsideUse(NamedTuple):
     connection: OutsideConnection
     last_sent_ns: int
     """When the service last sent data, as a time of `time.time_ns`."""
-
-
-def rules_for(file: object, allowed: Sequence[str], gateways: Iterable[str]) -> OutsideRules:
-    """Return the rules for a project, which depend only on its `outside_hosts`."""
-    return OutsideRules(allowed)
 
 
 def read_uses(directory: Path, services_by_container: Mapping[str, str]) -> list[OutsideUse]:

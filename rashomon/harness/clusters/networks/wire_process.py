@@ -208,9 +208,13 @@ class WireNetwork:
         packets: dict[str, int] = self._request(counts=True)["requests"]
         return packets
 
-    def client_ports(self) -> list[tuple[str, int]]:
-        """Return the containers and ports to which clients have tried to connect. Needs `container_network.py`."""
-        return [(name, port) for name, port in self._request(client_ports=True)["ports"]]
+    def connections(self) -> list[tuple[str, str, int]]:
+        """Return the source, the target and the port of each attempted connection. Needs `container_network.py`."""
+        return list(map(tuple, self._request(connections=True)["connections"]))
+
+    def set_upstreams(self, upstreams: Sequence[tuple[str, int, str]]) -> None:
+        """Name the container and the port of each proxy, and the replica behind it. Needs `container_network.py`."""
+        self._request(upstreams=upstreams)
 
     def assign_ports(self, ports_by_replica: Mapping[str, Sequence[int]]) -> None:
         """Reserve ports of `localhost` for replicas. Needs `shared_localhost.py`."""
@@ -232,7 +236,7 @@ class WireNetwork:
         connection = self._socket_in(source)
         try:
             connection.settimeout(timeout_seconds)
-            connection.connect((self._addresses[host], port))
+            connection.connect((self._addresses.get(host, host), port))
         except BaseException:
             connection.close()
             raise
