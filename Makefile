@@ -111,7 +111,7 @@ reference: $(VENV)/.dev  ## regenerate the pages in docs/reference/ from the cod
 bench: $(VENV)/.dev  ## the quick benchmarks, which start no cluster; docs/benchmarks.md has the others
 	@for file in $(QUICK_BENCHMARKS:%=bench/%.py); do echo "== $$file"; $(BIN)/python $$file || exit 1; done
 
-images:  ## build the container images; works without access to a registry
+images:  ## build the images of docker-compose.yml; works without access to a registry
 	@scripts/build-images
 
 clean:  ## remove the virtual environment and caches; keeps results/

@@ -66,7 +66,7 @@ volumes:
 
 services:
   toxiproxy:
-    image: ${TOXIPROXY_IMAGE:-ghcr.io/shopify/toxiproxy:2.12.0}
+    image: ${TOXIPROXY_IMAGE:-ghcr.io/shopify/toxiproxy:2.13.0}
     # The configuration file lists a proxy for every link. The server creates them whenever it starts.
     command: ["--host=127.0.0.1", "--config=/toxiproxy.json"]
     volumes:
@@ -112,7 +112,7 @@ services:
       context: .
       target: replica
       args:
-        BASE_IMAGE: ${BASE_IMAGE:-python:3.12-slim}
+        BASE_IMAGE: ${BASE_IMAGE:-python:3.15-slim}
     command: ["--id", "n1", "--serve", "n1,n2,n3,n4,n5", *peers]
     labels:
       rashomon.part: n1

@@ -33,7 +33,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
       - name: Allow unprivileged user namespaces
@@ -46,7 +46,7 @@ jobs:
     timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 240 || 90 }}
     env:
       # With an explicit image, scripts/build-images fails instead of substituting the embedded proxy.
-      TOXIPROXY_IMAGE: ghcr.io/shopify/toxiproxy:2.12.0
+      TOXIPROXY_IMAGE: ghcr.io/shopify/toxiproxy:2.13.0
       TOXIPROXY_URL: http://127.0.0.1:8474
     steps:
       - uses: actions/checkout@v7
@@ -76,7 +76,7 @@ jobs:
       # The results of many runs show how often each test fails.
       - name: Keep the JUnit files
         if: ${{ !cancelled() }}
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: junit-${{ github.run_attempt }}
           path: .ci/junit/

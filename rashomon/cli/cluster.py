@@ -21,7 +21,7 @@ from rashomon.node.registry import UnknownName
 running_cluster_option = click.option(
     "--cluster",
     type=click.Choice(["local", "docker"]),
-    help="`local` for processes on this machine, or `docker` for the containers of docker-compose.yml. "
+    help="`local` for processes on this machine, or `docker` for containers. "
     "Default: docker, or the kind of cluster that is running.",
 )
 
@@ -29,7 +29,7 @@ running_cluster_option = click.option(
 @click.command("up")
 @running_cluster_option
 @click.option("--replicas", type=click.IntRange(1, 25), metavar="N",
-              help="The number of replicas, at most 5 in containers. Default: 5, or 3 for an external system.")  # fmt: skip
+              help="The number of replicas, at most 9 for a protocol in containers. Default: 5, or 3 for an external system.")  # fmt: skip
 @click.option("--record", "recording", type=click.Path(path_type=Path), metavar="FILE",
               help="Record the requests to a Compose project in this new HAR file, which will hold passwords.")  # fmt: skip
 @click.option("--port", type=click.IntRange(1, 65535), metavar="PORT",
@@ -105,9 +105,9 @@ def exec_command(replica: str, command: tuple[str, ...]) -> None:
               help="Show the logs of the last failed or unfinished start, even if a cluster is running.")  # fmt: skip
 @click.argument("replica", required=False)
 def logs_command(replica: str | None, last: bool) -> None:
-    """Print the output of REPLICA, or of all replicas, of a cluster that was started with `rashomon up`.
+    """Print the output of REPLICA, or of all replicas.
 
-    This also works if the cluster failed to start, or is still starting.
+    The cluster may come from `rashomon up` or `docker compose up`. This also works if it failed to start, or is still starting.
 
     Examples:
 

@@ -20,7 +20,7 @@ from rashomon.cli.options import (
 )
 from rashomon.cli.output.json_document import json_option, json_output
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
-from rashomon.harness.campaign.load import campaign_entries, names_external_system
+from rashomon.harness.campaign.load import asks_for_containers, campaign_entries, names_external_system
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
@@ -35,9 +35,9 @@ _SERVER_MINUTES = 10.0
 @click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="M",
               help="End within M minutes. In virtual time, start no run after that. Default: 10 for external systems, "
               "otherwise 1, and no limit if --runs is given.")  # fmt: skip
-@click.option("--cluster", type=click.Choice(["simulated"]),
-              help="Run the servers of an external system in virtual time, where each finding can be replayed and "
-              "shrunk.")  # fmt: skip
+@click.option("--cluster", type=click.Choice(["docker", "simulated"]),
+              help="`docker` searches a protocol or a Compose project in containers. `simulated` runs the servers of an "
+              "external system in virtual time, where each finding can be replayed and shrunk.")  # fmt: skip
 @click.option("--jobs", type=click.IntRange(1, 1024), metavar="N",
               help="The most runs at a time. Default: one per core in virtual time. In real time, as many as the free CPU "
               "time and memory allow.")  # fmt: skip
@@ -73,6 +73,7 @@ def explore_command(
     \b
     System              Time     What the search varies
     protocol            virtual  faults, delays, options and the cluster's size
+      in containers     real     workloads and fault patterns
     Maelstrom program   virtual  faults, delays, load and the cluster's size
     external system     real     workloads, fault patterns and their triggers
       with --cluster    virtual  workloads and fault patterns
@@ -106,7 +107,7 @@ def explore_command(
     """
     with json_output("explore", print_json) as fields:
         with loading_campaign(campaign, results, dry_run):
-            entries = campaign_entries(campaign, cluster is not None) if names_external_system(campaign) else []
+            entries = _real_entries(campaign, cluster)
             cases = _cases_in_virtual_time(campaign, entries, only, cluster, dry_run)
             if cases is None:
                 from rashomon.cli.explore_real import MINUTES, explore_real, select_subjects  # not on Windows
@@ -128,13 +129,23 @@ def explore_command(
         sys.exit(explore_simulated(cases, campaign, budget, seed, results, fields, jobs=jobs, executor=executor))
 
 
+def _real_entries(campaign: Path, cluster: str | None) -> list[dict[str, Any]]:
+    """Return the entries of a campaign that has an external system or asks for containers, and otherwise an empty list."""
+    if not (cluster == "docker" or names_external_system(campaign) or (not cluster and asks_for_containers(campaign))):
+        return []
+    entries = campaign_entries(campaign, cluster == "simulated")
+    return [entry | {"cluster": cluster} for entry in entries] if cluster == "docker" else entries
+
+
 def _cases_in_virtual_time(
     campaign: Path, entries: Sequence[dict[str, Any]], only: str | None, cluster: str | None, dry_run: bool
 ) -> Sequence[RunSpec] | None:
     """Return the selected cases, ready to be simulated, or None if the campaign must be explored in real time.
 
-    `entries` are those of the campaign if it has an external system.
+    `entries` are the result of `_real_entries`.
     """
+    if any(CLUSTER_KINDS[cluster or entry.get("cluster", "local")].needs_docker for entry in entries):
+        return None
     systems = [entry["systems"] for entry in entries]
     sources = [source_of(next(iter(system)) if isinstance(system, dict) else system) for system in systems]
     if not all(source.is_python_class or source.cluster_kind("simulated", {}).runs_programs for source in sources):

@@ -335,7 +335,11 @@ def select_subjects(campaign: Path, entries: Sequence[Entry], only: str | None, 
     cases = [case for entry in entries if not entry.get("scenario") for case in load_entry(entry)]
     chosen = select_cases(cases, only) if cases else []
     subjects = make_subjects(entries, lambda case: only is None or case in chosen)
-    external = [subject for subject in subjects if not source_of(subject.cases[0].system.name).is_python_class]
+    external = [
+        subject
+        for subject in subjects
+        if subject.cases[0].cluster_kind.needs_docker or not source_of(subject.cases[0].system.name).is_python_class
+    ]
     if not external:
         raise BadInput(
             f"{campaign}: no case tests an external system without a scenario; put simulated systems into a separate campaign"

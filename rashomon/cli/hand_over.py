@@ -37,7 +37,7 @@ _FAILURE = "failed-runner2"
 def runner_for(command: str, parameters: Mapping[str, Any]) -> Runner | None:
     """Return the runner that has to execute a command, or None if this process does."""
     kind = CLUSTER_KINDS.get(parameters.get("cluster") or "")
-    if is_in_runner() or parameters.get("dry_run") or (kind and not kind.runs_on_this_machine):
+    if is_in_runner() or parameters.get("dry_run") or (kind and kind.is_simulated):
         return None
     if command in _BY_HAND:
         return _runner_of_cluster(wants_logs=command == "logs", prefers_failure=parameters.get("last", False))

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import yaml
 
@@ -25,6 +25,7 @@ from rashomon.node.registry import find_code
 
 MAELSTROM = "maelstrom"
 """The name of the system whose replicas are programs that speak Maelstrom's protocol."""
+_UNREADABLE = (OSError, ValueError, AttributeError, yaml.YAMLError)
 
 
 class CodeSource:
@@ -78,6 +79,10 @@ class CodeSource:
     def cluster_kind(self, cluster: str, options: Mapping[str, Any]) -> ClusterKind:
         """Return the capabilities that a kind of cluster has when it runs a system with these options."""
         return CLUSTER_KINDS.get(cluster, ClusterKind())
+
+    def cluster_name(self, cluster: str) -> str:
+        """Return the cluster that runs the system if a campaign asks for `cluster`. A Compose project needs containers."""
+        return cluster
 
 
 class ProgramSource(CodeSource):
@@ -176,8 +181,14 @@ class DescriptionSource(CodeSource):
         return Path(self.name).stem
 
     def cluster_kind(self, cluster: str, options: Mapping[str, Any]) -> ClusterKind:
-        kind = super().cluster_kind(cluster, options)
-        return SIMULATED_SERVERS if kind.is_simulated else kind
+        # The harness starts the containers of a Compose project itself, as it starts local processes.
+        return SIMULATED_SERVERS if super().cluster_kind(cluster, options).is_simulated else CLUSTER_KINDS["local"]
+
+    def cluster_name(self, cluster: str) -> str:
+        with suppress(*_UNREADABLE):
+            if cluster == "local" and _named_files(Path(self.name).read_text("utf-8")).compose:
+                return "docker"
+        return cluster
 
     @property
     def copied_file(self) -> Path:
@@ -243,15 +254,20 @@ def files_of_system(path: Path) -> list[Path]:
     """Return the path of a system description, followed by the client file and compose file that it names, if they exist."""
     try:
         named = _named_files(path.read_text("utf-8"))
-    except (OSError, ValueError, AttributeError, yaml.YAMLError):
+    except _UNREADABLE:
         return [path]
     return [path, *(path.parent / name for name in named if name and (path.parent / name).is_file())]
 
 
+class _NamedFiles(NamedTuple):
+    client: str
+    compose: str
+
+
 @lru_cache(maxsize=16)  # each run needs the result several times
-def _named_files(text: str) -> tuple[str, ...]:
+def _named_files(text: str) -> _NamedFiles:
     description = yaml.safe_load(text)
-    return str(description.get("client", "")).rpartition(":")[0], str(description.get("compose", ""))
+    return _NamedFiles(str(description.get("client", "")).rpartition(":")[0], str(description.get("compose") or ""))
 
 
 @contextmanager

@@ -108,12 +108,16 @@ class Registry(Mapping[str, Any]):
                 f"cannot import {self.kind} {path!r} ({type(error).__name__}: {error}){advice}"
             ) from error
 
+    def portable_name(self, name: str) -> str:
+        """Return a name for the same class that needs no entry point, which a container would lack."""
+        return name if name in self.paths else self._installed.get(name, name)
+
     def trusted(self, name: str) -> Any:
         """Return the class of a built-in name, or a user's class that is imported already; otherwise None.
 
         This never imports a user's code, so `name` may come from a stored file.
         """
-        return self[name] if name in self.paths else imported_class(self._installed.get(name, name), object)
+        return self[name] if name in self.paths else imported_class(self.portable_name(name), object)
 
     def __contains__(self, name: object) -> bool:
         return name in self.paths or name in self._installed

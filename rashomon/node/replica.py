@@ -10,9 +10,11 @@ replica, and never a replica that runs without its journal.
 
 from __future__ import annotations
 
+import importlib
 import json
 import logging
 import re
+import sys
 import threading
 import time
 from collections.abc import Iterable
@@ -129,6 +131,7 @@ class Replica:
         self._journal_file = directory / "journal"
         self._action_log_file = directory / "acts.jsonl"
         self._manual_write_marker = directory / "written-by-hand"
+        self._user_code = directory / "code"
         self._began = time.monotonic()
         self._changing = threading.Lock()
 
@@ -159,6 +162,7 @@ class Replica:
         """Erase the journal and start the given configuration. If it is invalid, raises `BadProvision` and changes
         nothing.
         """
+        self._forget_user_code()
         resolved = ResolvedProvision(self.id, provision)
         with self._changing:
             before = self.running
@@ -176,6 +180,13 @@ class Replica:
             self._save(provision, 1)
             self._clock = SkewableClock()
             self._run(resolved, 1)
+
+    def _forget_user_code(self) -> None:
+        """Make the next import read the modules that the harness copies into a container before each run."""
+        for name, module in list(sys.modules.items()):
+            if (getattr(module, "__file__", None) or "").startswith(f"{self._user_code}/"):
+                del sys.modules[name]
+        importlib.invalidate_caches()
 
     def note_manual_operation(self, f: str, outcome: str) -> None:
         """Remember whether a `/kv/KEY` request may have written a value. The harness does not erase such data."""

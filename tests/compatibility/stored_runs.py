@@ -22,7 +22,7 @@ _PROJECT = b"/path/to/project"
 
 def image_variables() -> dict[str, str]:
     """Return the variables that select this machine's images in `inputs/tickets-compose.yaml`."""
-    official_by_variable = {"PYTHON_IMAGE": "python:3.12-slim", "POSTGRES_IMAGE": "postgres:15"}
+    official_by_variable = {"PYTHON_IMAGE": "python:3.15-slim", "POSTGRES_IMAGE": "postgres:15"}
     return {variable: shop_image(variable, official) for variable, official in official_by_variable.items()}
 
 

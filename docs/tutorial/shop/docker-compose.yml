@@ -5,7 +5,7 @@ services:
     build: &build
       context: api
       args:
-        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.12-slim}
+        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.15-slim}
     deploy: {replicas: 2}
     restart: unless-stopped
     ports: ["127.0.0.1::8000"]

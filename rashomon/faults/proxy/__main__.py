@@ -28,13 +28,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
         prog="python -m rashomon.faults.proxy", description="A server for Toxiproxy's HTTP API."
     )
     parser.add_argument(
-        "--host", default="127.0.0.1", help="the address on which the API listens (default: %(default)s)"
+        "--host", "-host", default="127.0.0.1", help="the address on which the API listens (default: %(default)s)"
     )
     parser.add_argument(
-        "--port", type=int, default=8474, help="the API's port; 0 picks a free port (default: %(default)s)"
+        "--port", "-port", type=int, default=8474, help="the API's port; 0 picks a free port (default: %(default)s)"
     )
     parser.add_argument(
-        "--seed", type=int, help="the random seed for jitter, toxicity and slice sizes (default: random)"
+        "--seed", "-seed", type=int, help="the random seed for jitter, toxicity and slice sizes (default: random)"
     )
     parser.add_argument(
         "--config", "-config", type=Path, metavar="FILE", help="a JSON file with the proxies to create at startup"

@@ -256,7 +256,7 @@ def check_clients(cases: Sequence[RunSpec], results: Path) -> dict[str, str]:
 
 class _GuardedClientCheck(ClientCheck):
     def run_case(self, title: str, case: RunSpec) -> tuple[RunResult | RashomonError, Path]:
-        with using_machine(case.cluster):
+        with using_machine(case.cluster_kind):
             return super().run_case(title, case)
 
 
@@ -264,7 +264,7 @@ class _StoppingRunner(CampaignRunner):
     """Runs cases until one cannot be carried out, and raises its error."""
 
     def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
-        with using_machine(case.cluster):
+        with using_machine(case.cluster_kind):
             return super().run_case(case, number)
 
     def handle_failure(self, case: RunSpec, error: RashomonError, directory: Path) -> None:

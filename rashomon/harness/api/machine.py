@@ -1,7 +1,7 @@
 """Prepares this machine for a cluster that a Python program starts.
 
 require_abilities(cases)          # raises `MissingAbility`, which makes pytest skip the test
-with using_machine(case.cluster):
+with using_machine(case.cluster_kind):
     ...                           # start the cluster
 """
 
@@ -16,7 +16,7 @@ from contextlib import ExitStack, contextmanager
 from pydantic import ValidationError
 
 from rashomon.faults.cluster import ClusterError, NetworkError
-from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.faults.cluster_kinds import ClusterKind
 from rashomon.harness.api.cleanup_guard import cleanup_guard
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_fit, check_scenario
@@ -82,14 +82,14 @@ def _require_namespaces(case: RunSpec, system: System) -> None:
 
 
 @contextmanager
-def using_machine(cluster: str) -> Iterator[None]:
+def using_machine(kind: ClusterKind) -> Iterator[None]:
     """Prepare for a cluster of the given kind, which the block starts and stops.
 
     This cleans up after killed processes, as every command does, and starts a guard that cleans up if this process is
     killed. A machine has only one `docker` cluster, so this also waits until no other Python program uses it, such as
     another worker of pytest-xdist.
     """
-    kind, thread = CLUSTER_KINDS[cluster], threading.get_ident()
+    thread = threading.get_ident()
     with ExitStack() as stack:
         # A nested block must not wait for itself. Its cluster fails to start, with the usual message.
         if kind.needs_docker and thread not in _threads_with_containers:

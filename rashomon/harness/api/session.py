@@ -74,7 +74,7 @@ class ClusterSession:
             require_abilities([self.spec])
             if self._checks_client:
                 self.client_bugs = check_clients([self.spec], self._results)
-            stack.enter_context(using_machine(self.spec.cluster))
+            stack.enter_context(using_machine(self.spec.cluster_kind))
             directory = make_run_directory(self._results, self.spec)
             ensure_index(directory.parent)
             # A daemon thread cannot keep a program alive that never leaves its block. The guard then cleans up.

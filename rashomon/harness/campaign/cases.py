@@ -8,7 +8,6 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidator
 
-from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.targets import part_problem
 from rashomon.harness.campaign.axes import (
     ParsedSystem,
@@ -245,15 +244,15 @@ def _check_entry(entry: CampaignEntry, own_keys: Mapping[str, Any]) -> None:
     """
     if entry.until_violation and entry.expect.verdict != "violation":
         raise validation_error("`until_violation` needs `expect: violation`", "until_violation")
-    if (limit := CLUSTER_KINDS[entry.cluster].max_replicas) is not None and entry.replicas > limit:
-        sentence = (
-            f"the {entry.cluster} cluster has at most {limit} replicas, not {entry.replicas}: use fewer, or `local`"
-        )
-        raise validation_error(sentence, "replicas")
     for number, (named, system) in enumerate(entry.systems):
         if (cluster := _cluster_of(entry, named)) not in system.clusters:
             sentence = f"{named.name} cannot run on a {cluster} cluster: use `cluster: {system.clusters[0]}`"
             raise validation_error(sentence, "systems", number)
+        if (limit := named.cluster_kind(cluster).max_replicas) is not None and entry.replicas > limit:
+            sentence = (
+                f"the {cluster} cluster has at most {limit} replicas, not {entry.replicas}: use fewer, or `local`"
+            )
+            raise validation_error(sentence, "replicas")
     if entry.scenario is not None and {"faults", "scenario"} <= set(own_keys):
         raise validation_error("a scenario has its own faults: remove `faults`", "faults")
     for checker in entry.checks.checkers:
@@ -262,8 +261,10 @@ def _check_entry(entry: CampaignEntry, own_keys: Mapping[str, Any]) -> None:
 
 
 def _cluster_of(entry: CampaignEntry, named: SystemSpec) -> str:
-    only_cluster = source_of(named.name).only_cluster
-    return entry.cluster if only_cluster is None or "cluster" in entry.model_fields_set else only_cluster
+    source = source_of(named.name)
+    if source.only_cluster is None or "cluster" in entry.model_fields_set:
+        return source.cluster_name(entry.cluster)
+    return source.only_cluster
 
 
 def _count_replicas(entry: CampaignEntry, named: SystemSpec, system: System, *key_path: str | int) -> int:

@@ -221,13 +221,21 @@ def names_external_system(path: Path) -> bool:
     return describes_system(path) or not all(source_of(name).is_python_class for name in system_names(path))
 
 
+def asks_for_containers(path: Path) -> bool:
+    """Return whether a campaign file has `cluster: docker`, without validating it."""
+    return any(entry.get("cluster") == "docker" for entry in _raw_entries(_read_campaign_or_system(path)))
+
+
+def _raw_entries(data: dict[str, Any]) -> list[dict[str, Any]]:
+    cases = data.get("cases")
+    return [entry for entry in [data, *(cases if isinstance(cases, list) else ())] if isinstance(entry, dict)]
+
+
 def system_names(path: Path) -> list[str]:
     """Return the systems of a campaign file, without validating it. A system description names itself."""
     if _is_description(data := _read_campaign_or_system(path)):
         return [str(path.resolve())]
-    cases = data.get("cases")
-    entries = [entry for entry in [data, *(cases if isinstance(cases, list) else ())] if isinstance(entry, dict)]
-    named = [locate_systems(entry, path.parent).get("systems") for entry in entries]
+    named = [locate_systems(entry, path.parent).get("systems") for entry in _raw_entries(data)]
     items = [item for systems in named for item in to_list(systems)]
     return [str(next(iter(item), "") if isinstance(item, dict) else item) for item in items]
 

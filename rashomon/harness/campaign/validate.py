@@ -417,10 +417,10 @@ def fault_context(case: RunSpec, system: System) -> RunContext:
     parts, hits_packets = case.part_by_replica if case.parts else {}, uses_network_namespaces(case.cluster, system)
     context = run_context(case.cluster, case.replica_names, system, short_name(case.system.name), parts, hits_packets)
     if case.cluster_kind.simulates_executables:
-        context = replace(context, capabilities=case.cluster_kind, can_be_simulated=False)
+        context = replace(context, can_be_simulated=False)
     if case.cluster_kind.runs_servers:  # the tracer needs nothing else from this machine
         context = replace(context, why_no_clock_shifts=lambda: None, why_no_disk_errors=lambda: None)
-    context = replace(context, has_lock_holders=has_lock_holders(case))
+    context = replace(context, capabilities=case.cluster_kind, has_lock_holders=has_lock_holders(case))
     return workload_rules(case.workload.name).adapt_fault_context(context)
 
 

@@ -94,6 +94,11 @@ class ClusterRecord:
         return CLUSTER_KINDS.get(self.kind, ClusterKind())
 
     @property
+    def cluster_name(self) -> str:
+        """The cluster's name for users. The containers of a Compose project are managed like local processes."""
+        return "docker" if "compose_project" in self.facts else self.kind
+
+    @property
     def folder(self) -> str:
         """The working directory of the command that started the cluster. Empty if it is unknown."""
         return str(self.facts.get("folder", ""))

@@ -33,8 +33,7 @@ These steps add an operation to an existing workload. The `delete` of `register`
    built-in protocol, that changes the runs of its seeds.
 8. Test that a store which ignores the operation is a violation, and that a correct store is valid, as
    `tests/harness/checkers/test_deletes.py` does. In `tests/harness/workloads/test_workloads.py`, list the function in
-   `LEFT_ALONE` for the other workloads of its machine. Run `tests/compatibility/` and `make update-snapshots` too, and
-   `make images` before any test in containers.
+   `LEFT_ALONE` for the other workloads of its machine. Run `tests/compatibility/` and `make update-snapshots` too.
 9. Run `make reference`.
 """
 

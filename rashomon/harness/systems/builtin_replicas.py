@@ -27,6 +27,7 @@ from rashomon.harness.systems.place import PING_SECONDS, ClockOffset, Connect
 from rashomon.harness.systems.system import Place, System, http_ping
 from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.machine import Machine
+from rashomon.node.machines import MACHINES
 from rashomon.node.machines.kv import KeyValue
 from rashomon.node.message_log import FILES as MESSAGE_LOG_FILES
 from rashomon.node.protocol import Outcome, Protocol
@@ -74,11 +75,13 @@ class BuiltinReplicas(System):
         self.recognizes_repetitions = self.protocol.recognizes_repetitions
         self.name = protocol
         self._settings = {
-            "protocol": protocol,
+            "protocol": PROTOCOLS.portable_name(protocol),
             "options": dict(options or {}),
             "bugs": list(bugs),
-            "machine": machine,
+            "machine": MACHINES.portable_name(machine),
         }
+        self.class_names = [PROTOCOLS.portable_name(protocol), MACHINES.portable_name(machine), *bugs]
+        """The names of the classes that a replica loads."""
         self.records_actions = False
         """Whether each replica writes an action log for the invariant checker. Set this before a run begins."""
         self._provisioning_by_replica: dict[str, dict[str, Any]] = {}
@@ -269,9 +272,8 @@ class BuiltinReplicas(System):
                 replica=place.replica,
             ) from error
         if code >= 400:
-            raise ClusterError(
-                f"{place.replica} rejected /control/{path}: {_rejection_reason(code, content)}", replica=place.replica
-            )
+            reason = _rejection_reason(code, content)
+            raise ClusterError(f"{place.replica} rejected /control/{path}: {reason}", replica=place.replica)
         return content
 
 

@@ -134,7 +134,7 @@ class ExternalSystem(System):
         count = replicas or self.replicas or len(self.parts) or self.listed_replicas or 3
         if problem := self.description.problem_of_lists(count):
             raise BadInput(f"{self.path.name}: {problem}")
-        return "local", count
+        return kind or self.clusters[0], count
 
     def with_defaults(self, case: RunSpec) -> RunSpec:
         case = case.model_copy(update={"accept": [*self.description.accept, *case.accept]})

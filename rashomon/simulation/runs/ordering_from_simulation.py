@@ -38,7 +38,7 @@ def adapt_to_cluster(spec: RunSpec, cluster: Any) -> RunSpec:
         raise BadInput(f"{spec.system.name} cannot run on a {cluster} cluster: remove --cluster")
     if spec.scenario is not None and spec.cluster_kind.has_virtual_time and not CLUSTER_KINDS[cluster].has_virtual_time:
         spec = _with_order(spec)
-    adapted = spec.model_copy(update={"cluster": cluster})
+    adapted = spec.model_copy(update={"cluster": source_of(spec.system.name).cluster_name(cluster)})
     return _for_virtual_time(adapted) if adapted.cluster_kind.runs_servers and cluster != spec.cluster else adapted
 
 

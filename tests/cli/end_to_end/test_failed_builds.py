@@ -37,7 +37,7 @@ http: {port: 8000, operations: {read: {request: "GET /{key}", result: ""}, write
 def test_a_failed_build_names_the_service_and_the_cause(tmp_path, dockerfile, passages):
     require_networks()
     (tmp_path / "api").mkdir()
-    (tmp_path / "api/Dockerfile").write_text(dockerfile.format(base=shop_image("PYTHON_IMAGE", "python:3.12-slim")))
+    (tmp_path / "api/Dockerfile").write_text(dockerfile.format(base=shop_image("PYTHON_IMAGE", "python:3.15-slim")))
     (tmp_path / "compose.yml").write_text(FILE)
     (tmp_path / "app.yaml").write_text(DESCRIPTION)
     trial = Trial(tmp_path)

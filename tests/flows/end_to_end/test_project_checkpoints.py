@@ -43,7 +43,7 @@ WRITE_EVERYWHERE = (
 def described(directory):
     """Write a project with every kind of mount, and verify afterwards that the originals are untouched."""
     require_networks()
-    image = shop_image("PYTHON_IMAGE", "python:3.12-slim")
+    image = shop_image("PYTHON_IMAGE", "python:3.15-slim")
     volume = docker("volume", "create").strip()
     for name in ("bound/original", "device/original", "nested/original", "single"):
         (directory / name).parent.mkdir(exist_ok=True)

@@ -25,6 +25,7 @@ from rashomon.harness.clusters.detached import status as detached_status
 from rashomon.harness.clusters.detached.kinds import (
     DETACHED_KINDS,
     DetachedKind,
+    DetachedProcesses,
     describe_foreign_containers,
     describe_origin,
     kind_without_record,
@@ -55,9 +56,11 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
     from rashomon.harness.systems.by_name import make_system  # slow to import
 
     system = make_system(name)
-    require_none_up(kind)
     if kind not in system.clusters:
         raise ClusterError(f"{name} cannot run on a {kind} cluster: add --cluster {system.clusters[0]}")
+    if system.needs_docker:  # each directory can have a Compose project, as it can have local processes
+        kind = DetachedProcesses.name
+    require_none_up(kind)
     DETACHED_KINDS[kind].start(replicas, name)
     return describe(kind, say)
 
@@ -67,9 +70,10 @@ def require_none_up(kind: str) -> None:
     other = next(iter(_left_running(kind)), None)
     if other is not None and other.folder == current_directory():
         raise ClusterError(
-            f"a {kind} cluster is already up ({describe_origin(other)}): stop it with `rashomon down --cluster {kind}`"
+            f"a {other.cluster_name} cluster is already up ({describe_origin(other)}): stop it with "
+            f"`rashomon down --cluster {other.cluster_name}`"
         )
-    DETACHED_KINDS[kind].check_available(other)
+    DETACHED_KINDS[kind].check_available(other if other and other.kind == kind else None)
 
 
 @contextmanager
@@ -167,7 +171,7 @@ def _choose(kind: str | None) -> ClusterRecord | None:
 
 def _kind_of(kind: str | None, record: ClusterRecord | None) -> DetachedKind | None:
     """Return the kind of cluster that a command refers to, or None if it names no kind and no cluster is found."""
-    name = kind or (record.kind if record else None)
+    name = record.kind if record else kind
     return DETACHED_KINDS[name] if name else kind_without_record()
 
 
@@ -175,13 +179,15 @@ def _left_running(kind: str | None) -> list[ClusterRecord]:
     """Return the records of the clusters that `rashomon up` left running, optionally only of one kind. Clusters of the
     current directory come first. Within each group, local clusters precede Docker clusters.
     """
-    clusters = [record for record in records() if record.owner is None and kind in (None, record.kind)]
+    here = current_directory()
     clusters = [
-        record for record in clusters if record.kind in DETACHED_KINDS and DETACHED_KINDS[record.kind].is_up(record)
+        record
+        for record in records()
+        if record.owner is None and record.kind in DETACHED_KINDS
+        if kind in (None, record.kind) or (kind == record.cluster_name and record.folder == here)
+        if DETACHED_KINDS[record.kind].is_up(record)
     ]
-    return sorted(
-        clusters, key=lambda record: (record.folder != current_directory(), DETACHED_KINDS[record.kind].is_shared)
-    )
+    return sorted(clusters, key=lambda record: (record.folder != here, DETACHED_KINDS[record.kind].is_shared))
 
 
 def _list(clusters: Iterable[ClusterRecord | FailedStart]) -> str:
@@ -197,7 +203,7 @@ def _announce_cluster(
     elif record.folder != current_directory():
         say(f"no cluster is up in this directory; using {describe_origin(record)}")
     elif not only_if_elsewhere:
-        say(f"the {record.kind} cluster of {describe_origin(record)}")
+        say(f"the {record.cluster_name} cluster of {describe_origin(record)}")
 
 
 def _ambiguous_cluster_error(clusters: Sequence[ClusterRecord | FailedStart]) -> ClusterError:
@@ -286,12 +292,17 @@ def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_no
     """Return a mapping of log names to their text, for `replica` or, if it is None, for all replicas and helper
     programs. Secrets are replaced with `***`.
 
-    The logs come from a detached local cluster, or else from a start that is in progress or has failed. Logs from the
+    The logs come from a detached cluster, or else from a start that is in progress or has failed. Logs from the
     current directory are preferred. With `last`, detached clusters are ignored. Raises `ClusterError` if there are no
     logs.
     """
     source = _choose_logs(last)
-    if isinstance(source, FailedStart):
+    if isinstance(source, DetachedKind):
+        from rashomon.harness.clusters.hosts.docker.layout import read_running_logs  # needs the Docker SDK
+
+        _announce_cluster(source, None, say)
+        logs = read_running_logs()
+    elif isinstance(source, FailedStart):
         say(f"{describe_origin(source)}: this start failed")
         logs = source.logs()
     else:
@@ -312,8 +323,13 @@ def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_no
     return {replica: logs[replica]}
 
 
-def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
+def _choose_logs(last: bool) -> ClusterRecord | FailedStart | DetachedKind:
+    """Return the source of the logs. The containers of docker-compose.yml are represented by their kind."""
     up = [] if last else _left_running("local")
+    if not last and all(record.folder != current_directory() for record in up):
+        has_own_containers = any(record.folder == current_directory() for record in _left_running("docker"))
+        if containers := DETACHED_KINDS["docker"] if has_own_containers else kind_without_record():
+            return containers
     starts: list[ClusterRecord | FailedStart] = [
         record for record in records() if record.traits.runs_on_this_machine and record.owner is not None
     ]
@@ -325,6 +341,8 @@ def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
     if len({source.folder for source in others}) > 1:
         raise _ambiguous_cluster_error(others)
     if not others:
+        if not last and describe_foreign_containers():
+            return DETACHED_KINDS["docker"]
         raise ClusterError("no cluster is up, and no start has failed: start a cluster with `rashomon up my.yaml`")
     return others[0]
 

@@ -18,6 +18,7 @@ from rashomon.harness.clusters.process_ids import is_alive, is_stopped
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, records, waiting_lock
 from rashomon.harness.systems.control_port import read_status
 from rashomon.harness.systems.place import Place
+from rashomon.harness.text import counted
 
 _CONTROLLER_START_SECONDS = 180.0
 
@@ -126,6 +127,8 @@ class DetachedProcesses(DetachedKind):
         remove_cluster(record)
         if "addresses" in record.facts:
             return "stopped Rashomon's own processes; the replicas keep running, because Rashomon did not start them"
+        if "compose_project" in record.facts:
+            return f"removed {counted(len(record.facts['services']), 'container')}, their networks and volumes"
         return f"stopped {stopped} processes of the local cluster and removed their data"
 
 
@@ -182,7 +185,7 @@ class DetachedContainers(DetachedKind):
     def describe_unrecorded(self) -> str | None:
         if not _find_containers():
             return None
-        return f"the containers of {_list_files(_directories_of_containers())}, which were not started by `rashomon up`"
+        return f"using the containers of {_list_files(_directories_of_containers())}"
 
     def is_up(self, record: ClusterRecord) -> bool:
         """Return whether the containers that `rashomon up` started still exist, and have not been recreated since."""

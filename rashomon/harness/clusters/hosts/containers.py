@@ -3,26 +3,29 @@
 Clusters of more than five replicas use docker-compose.nine.yml. A machine can have only one such cluster.
 
 Containers that are already running are reused, and are left running and healthy, with the service that they provided
-before the run. They are rejected if the user has written values to them. Other containers are started for the run
-and removed afterwards. The ports and the token are read from the containers, so that only docker-compose.yml
-defines them.
+before the run. They are rejected if the user has written values to them, or if their code is outdated. Other containers
+are started for the run and removed afterwards. The ports and the token are read from the containers, so that only
+docker-compose.yml defines them.
 """
 
 from __future__ import annotations
 
 import secrets
+import tarfile
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from io import BytesIO
 from pathlib import Path
 from typing import IO, Any
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, ReplicaState
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
+from rashomon.faults.parallel import in_parallel
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.children import READY_SECONDS
 from rashomon.harness.clusters.detached.controller_client import stop_container_controller
-from rashomon.harness.clusters.hosts.docker import compose
+from rashomon.harness.clusters.hosts.docker import compose, own_images
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.docker.layout import (
     TOXIPROXY,
@@ -34,13 +37,17 @@ from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.standing_service import StandingService
 from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
+from rashomon.harness.errors import NOTICES
+from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.control_port import read_status
 from rashomon.harness.systems.system import Place, System
+from rashomon.harness.systems.user_modules import user_modules
 from rashomon.node.registry import UnknownName
 
 _HEALTHY_SECONDS = 30.0
 _HEALTH_POLL_SECONDS = 0.2
 _STOP_SECONDS = 10.0
+_USER_CODE = "/data/code"
 
 
 class Containers(Host):
@@ -89,10 +96,28 @@ class Containers(Host):
                 "the containers have values that were written through /kv, and a run would erase them: remove the "
                 "containers and their data with `rashomon down`, or use --cluster local"
             )
+        if self._record:
+            self._use_current_code(project, running, wanted)
         if self._record and self.outlives_run and (service := self._find_service(containers)):
             self._record.facts |= replace(started, service=service).as_facts()
             self._record.save()
         self._since = time.time()
+
+    def _use_current_code(self, project: str, running: set[str], wanted: set[str]) -> None:
+        """Replace the new containers whose sources have changed. Raises `ClusterError` for those that were running before."""
+        changed_by_service = own_images.outdated_files(self.engine, self.engine.containers().values())
+        if of_running := {part: file for part, file in changed_by_service.items() if part in running}:
+            raise ClusterError(own_images.describe_outdated(of_running))
+        if changed_by_service:
+            NOTICES.warning("rebuilding the images, because %s has changed", min(changed_by_service.values()))
+            own_images.rebuild(project, changed_by_service)
+            compose.remove(project, sorted(wanted - running))
+            self._bring_up(project, sorted(wanted - running))
+            if still_changed := own_images.outdated_files(self.engine, self._containers.values()):
+                raise ClusterError(
+                    f"the new image has another version of {min(still_changed.values())}: run the command again, and do "
+                    "not change that file meanwhile"
+                )
 
     def _find_service(self, containers: Mapping[str, Container]) -> StandingService | None:
         """Return the service of the first replica in `containers`, which may still be starting."""
@@ -189,6 +214,24 @@ class Containers(Host):
 
     def place(self, place: Place) -> Place:
         return with_ports(place, self._containers[place.replica])
+
+    def install_code(self, system: System) -> None:
+        assert isinstance(system, BuiltinReplicas)
+        if not (source_by_path := user_modules(system.class_names)):
+            return
+        with tarfile.open(fileobj=(archive := BytesIO()), mode="w") as writer:
+            for path, source in source_by_path.items():
+                entry = tarfile.TarInfo(path)
+                entry.size = len(source)
+                writer.addfile(entry, BytesIO(source))
+        # A package of an earlier run would hide a module of the same name.
+        packages = [path.removesuffix(".py") for path in source_by_path]
+
+        def install(replica: str) -> None:
+            self.engine.execute(self._containers[replica], "rm", "-rf", *packages, user="0", workdir=_USER_CODE)
+            self.engine.fill(self._containers[replica], _USER_CODE, BytesIO(archive.getvalue()))
+
+        in_parallel(install, self.replicas)
 
     def start(self, place: Place, system: System) -> None:
         self.engine.call("start", self._containers[place.replica])

@@ -91,10 +91,7 @@ class ProxiesInContainer(ProxiedLinks):
                 f"this machine is probably too slow ({describe_load()}): reduce the load, or use --cluster local"
             )
         reason = container.health_failure if container.running else last_line(self._host.engine.end_of_log(container))
-        return (
-            f"the proxy server does not work ({reason}): if the images are older than this code, run `make images` in a "
-            "clone of the Rashomon repository"
-        )
+        return f"the proxy server does not work ({reason}): see `docker logs {container.id[:12]}`"
 
     def restart_server(self) -> None:
         container = self._host.container(TOXIPROXY)

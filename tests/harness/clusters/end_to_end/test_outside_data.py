@@ -104,7 +104,7 @@ def redis():
 
 
 def python(*arguments):
-    return {"image": shop_image("PYTHON_IMAGE", "python:3.12-slim"), "command": ["python3", *arguments], **TO_HOST}
+    return {"image": shop_image("PYTHON_IMAGE", "python:3.15-slim"), "command": ["python3", *arguments], **TO_HOST}
 
 
 def forwarder(place, server):

@@ -53,6 +53,11 @@ def up(project: str, services: Sequence[str], environment: Mapping[str, str]) ->
     _compose(project, ["up", "--detach", "--no-recreate", *services], environment, _UP_SECONDS, services)
 
 
+def build(project: str) -> None:
+    """Build the image of the replicas."""
+    _compose(project, ["build"], {}, _UP_SECONDS)
+
+
 def down(project: str) -> None:
     """Kill and remove the containers, networks and volumes of the project, if there are any."""
     _compose(project, ["down", "--volumes", "--remove-orphans", "--timeout", "0"], {}, _DOWN_SECONDS)

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property, partial
 from http import HTTPStatus
-from ipaddress import ip_network
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, Self
@@ -76,6 +75,7 @@ class Container:
     first_check_seconds: float = 0.0
     """The time after its start by which Docker has made a health check that counts: the start period and one interval."""
     image: str = ""
+    image_id: str = ""
     command: Sequence[str] = ()
     """The container's entrypoint and its arguments."""
     volumes: Sequence[str] = ()
@@ -313,14 +313,6 @@ class Engine:
             volumes = self._client.api.volumes(filters={"label": f"{PROJECT}={project}"})["Volumes"] or ()
         return {volume["Name"] for volume in volumes if not volume.get("Options")}
 
-    def gateways(self) -> list[str]:
-        """Return the addresses that the engine's machine has in its networks."""
-        with _as_cluster_error("the networks could not be listed"):
-            subnets = [
-                subnet for network in self._client.api.networks() for subnet in network["IPAM"].get("Config") or ()
-            ]
-        return [subnet.get("Gateway") or str(ip_network(subnet["Subnet"], strict=False)[1]) for subnet in subnets]
-
     def written_paths(self, container: Container) -> list[str]:
         """Return the paths outside its mounts that a container has changed, or opened for writing."""
         with _as_cluster_error(f"the files of {container.part} could not be listed"):
@@ -328,6 +320,11 @@ class Engine:
 
     def read_file(self, container: Container, path: str, limit: int) -> bytes:
         """Return the first `limit` bytes of a file in a container, or nothing if there is no such regular file."""
+        files = self.read_files(container, path, limit)
+        return next((content for name, content in files if "/" not in name), b"")
+
+    def read_files(self, container: Container, path: str, limit: int = -1) -> list[tuple[str, bytes]]:
+        """Return the regular files at or below a path in a container, each with its name relative to the path's parent."""
         with (
             _as_cluster_error(f"{path} in {container.part} could not be read"),
             contextlib.suppress(NotFound),
@@ -336,9 +333,9 @@ class Engine:
             copy.writelines(self._client.api.get_archive(container.id, path)[0])
             copy.seek(0)
             with tarfile.open(fileobj=copy) as archive:
-                if (entry := archive.next()) and entry.isfile() and (file := archive.extractfile(entry)):
-                    return file.read(limit)
-        return b""
+                files = ((entry.name, archive.extractfile(entry)) for entry in archive if entry.isfile())
+                return [(name, file.read(limit)) for name, file in files if file]
+        return []
 
     def create_helper(self, project: str, service: str, **settings: Any) -> Container:
         """Create a container that is removed with a project. `settings` are those of the SDK's `containers.create`."""
@@ -347,7 +344,7 @@ class Engine:
         return _parse_container(created.attrs)
 
     def fill(self, container: Container, target: str, archive: IO[bytes]) -> None:
-        """Unpack a tar archive at `target` in a container that is not running."""
+        """Unpack a tar archive at `target` in a container."""
         with _as_cluster_error(f"files could not be copied to {target} in {container.part}"):
             self._client.api.put_archive(container.id, target, archive)
 
@@ -468,6 +465,7 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
         health_check=[*(raw["Config"].get("Shell") or ["/bin/sh", "-c"]), *command] if form == "CMD-SHELL" else command,
         first_check_seconds=first_check_ns / 1e9 if command else 0.0,
         image=raw["Config"].get("Image", ""),
+        image_id=raw.get("Image", ""),
         command=[raw.get("Path", ""), *raw.get("Args", ())],
         volumes=[mount["Name"] for mount in raw.get("Mounts", ()) if mount["Type"] == "volume" and mount["RW"]],
         stop_signal=raw["Config"].get("StopSignal", ""),

@@ -10,6 +10,7 @@ from rashomon.faults.cluster import CLIENT, ClusterError, Link
 from rashomon.faults.toxiproxy import describe_server
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine
 from rashomon.harness.systems.place import HOST, Place
+from rashomon.secrets.redact import redact
 
 TOXIPROXY = "toxiproxy"
 """The name of the compose service that runs the proxy server."""
@@ -27,6 +28,13 @@ def running_replicas() -> Iterator[tuple[Place, Container, int]]:
         return
     for place in places_of(containers):
         yield place, containers[place.replica], containers[TOXIPROXY].ports[listen_port(Link(CLIENT, place.replica))]
+
+
+def read_running_logs() -> dict[str, str]:
+    """Return the log of each container by its service, without secrets."""
+    with Engine() as engine:
+        containers = sorted(engine.containers().items())
+        return {part: redact(engine.log(container).decode("utf-8", "replace")) for part, container in containers}
 
 
 def places_of(containers: Mapping[str, Container]) -> list[Place]:
@@ -61,5 +69,5 @@ def describe_running_server() -> str:
             output = engine.execute(container, PROXY_CLI, "--version").decode("utf-8", "replace").strip()
         except ClusterError:
             return "a server that does not report its version"
-    # The embedded server's client prints the response to `GET /version`, and Toxiproxy's `toxiproxy-cli version 2.12.0`.
+    # The embedded server's client prints the response to `GET /version`, and Toxiproxy's `toxiproxy-cli version 2.13.0`.
     return describe_server(json.loads(output) if output.startswith("{") else {"version": output.rpartition(" ")[2]})
