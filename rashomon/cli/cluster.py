@@ -29,7 +29,8 @@ running_cluster_option = click.option(
 @click.command("up")
 @running_cluster_option
 @click.option("--replicas", type=click.IntRange(1, 25), metavar="N",
-              help="The number of replicas, at most 9 for a protocol in containers. Default: 5, or 3 for an external system.")  # fmt: skip
+              help="The number of replicas, at most 9 for a protocol in containers. Default: 5, or 3 for an "
+              "external system.")  # fmt: skip
 @click.option("--record", "recording", type=click.Path(path_type=Path), metavar="FILE",
               help="Record the requests to a Compose project in this new HAR file, which will hold passwords.")  # fmt: skip
 @click.option("--port", type=click.IntRange(1, 65535), metavar="PORT",

@@ -126,7 +126,9 @@ def explore_command(
             return
         default_minutes = _SERVER_MINUTES if cases[0].cluster_kind.runs_servers else 1.0
         budget = ExplorationBudget(runs, default_minutes if runs is None and minutes is None else minutes, keep_going)
-        sys.exit(explore_simulated(cases, campaign, budget, seed, results, fields, jobs=jobs, executor=executor))
+        sys.exit(
+            explore_simulated(cases, campaign, budget, seed, results, fields, jobs=jobs, executor=executor, only=only)
+        )
 
 
 def _real_entries(campaign: Path, cluster: str | None) -> list[dict[str, Any]]:

@@ -24,7 +24,7 @@ from rashomon.cli.options import (
     interruptible,
     select_cases,
 )
-from rashomon.cli.output.ci import announce_exploration, publish_exploration
+from rashomon.cli.output.ci import announce_exploration, forget_removed_explorations, publish_exploration
 from rashomon.cli.output.consistency import print_consistency
 from rashomon.cli.output.explore_summary import (
     CASE_COLUMNS,
@@ -43,7 +43,7 @@ from rashomon.cli.output.terminal import (
     verdict_cell,
 )
 from rashomon.harness.campaign.case_names import without_seed
-from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.campaign.load import SEARCH_STATE, Overrides, load_campaign
 from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.budget import ExplorationBudget
@@ -115,10 +115,13 @@ def explore_simulated(
     *,
     jobs: int | None,
     executor: str,
+    only: str | None,
 ) -> int:
     """Explore the cases of the file `campaign`, and return the exit code."""
     with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, parallel_jobs):
-        announce_exploration(cases[0].campaign, [case.case for case in cases], results)
+        names = [case.case for case in cases]
+        forget_removed_explorations(cases[0].campaign, names, only, results, spared=SEARCH_STATE)
+        announce_exploration(cases[0].campaign, names, results)
         runs_servers = cases[0].cluster_kind.runs_servers
         code, client_bugs = check_servers(cases, results, interrupt, fields) if runs_servers else (0, {})
         if code:

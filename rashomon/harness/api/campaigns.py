@@ -26,7 +26,7 @@ from rashomon.harness.runner.choice import runner_for_systems
 from rashomon.harness.runs.campaign import CampaignRunner, seeds_of_search
 from rashomon.harness.runs.campaign_junit import record_load_error, starting
 from rashomon.harness.runs.campaign_results import CampaignResults
-from rashomon.harness.runs.client_check import ClientCheck, ClientVerdict
+from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, ClientVerdict
 from rashomon.harness.runs.harness_log import only_to_files
 from rashomon.harness.sources import importable
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
@@ -233,7 +233,9 @@ def _run_here(cases: Sequence[RunSpec], directory: Path, results: Path) -> Campa
         runner = _StoppingRunner(cases, results, interrupt)
         with starting(cases, results):
             require_abilities(cases)
-            runner.client_bugs = client_bugs = check_clients(cases, results)
+            checked = check_clients(cases, results)
+        runner.client_bugs = client_bugs = checked.bug_by_system
+        runner.check_violations = checked.violations
         runner.run()
         client_bugs |= _GuardedClientCheck(results, interrupt).check_after(runner.runs, cases)
     if interrupt.is_set():
@@ -241,17 +243,15 @@ def _run_here(cases: Sequence[RunSpec], directory: Path, results: Path) -> Campa
     return CampaignResults(runner.runs, client_bugs)
 
 
-def check_clients(cases: Sequence[RunSpec], results: Path) -> dict[str, str]:
-    """Check the clients that are new or have changed, and return their bugs by system. Raises an error if a client
-    cannot be used at all.
-    """
+def check_clients(cases: Sequence[RunSpec], results: Path) -> CheckedClients:
+    """Check the clients that are new or have changed. Raises an error if a client cannot be used at all."""
     interrupt = threading.Event()
     clients = _GuardedClientCheck(results, interrupt).check_new(cases)
     if interrupt.is_set():
         raise KeyboardInterrupt
     if clients.blocking is not None:
         raise _client_error(clients.blocking)
-    return clients.bug_by_system
+    return clients
 
 
 class _GuardedClientCheck(ClientCheck):

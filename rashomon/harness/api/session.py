@@ -73,7 +73,7 @@ class ClusterSession:
             stack.enter_context(only_to_files())
             require_abilities([self.spec])
             if self._checks_client:
-                self.client_bugs = check_clients([self.spec], self._results)
+                self.client_bugs = check_clients([self.spec], self._results).bug_by_system
             stack.enter_context(using_machine(self.spec.cluster_kind))
             directory = make_run_directory(self._results, self.spec)
             ensure_index(directory.parent)

@@ -220,8 +220,6 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     needs_real_time = description.role_port or description.routers or not client.runs_in_virtual_time
     if (description.run or description.kinds) and not needs_real_time:
         members["clusters"] = ("local", "simulated")
-    elif description.compose:
-        members["clusters"] = ("docker", "local")
     if client.only_creates:
         members["default_workload"] = "write-once"
     if description.kinds:

@@ -130,6 +130,18 @@ def test_a_search_removes_only_the_entries_of_its_own_kind(spared):
     assert len(problems()) == 3 + (searched if spared == "explore.json" else 0)
 
 
+def test_a_search_removes_the_entries_of_a_renamed_case_unless_it_selects_cases():
+    def searched(system, *options):
+        Path("ours.yaml").write_text(CAMPAIGN.replace("raft", system).replace("replicas: 1", "replicas: 3"))
+        CliRunner().invoke(main, ["explore", "ours.yaml", "--runs", "1", "--jobs", "1", *options])
+        names = (case.get("name") for case in ElementTree.parse("results/nightly/junit.xml").iter("testcase"))
+        return {name.partition(",")[0] for name in names if name.startswith("explore")}
+
+    assert searched("raft") == {"explore: raft"}
+    assert searched("multi-paxos", "--only", "paxos") == {"explore: raft", "explore: multi-paxos"}
+    assert searched("multi-paxos") == {"explore: multi-paxos"}
+
+
 def test_a_search_for_a_violation_is_one_test_case():
     checks = 'checks: {checkers: ["tests.support.made_up_checkers:AlwaysViolation"]}'
     Path("ours.yaml").write_text(f"{CAMPAIGN}expect: violation\nuntil_violation: true\n{checks}")

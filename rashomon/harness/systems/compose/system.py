@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, ClassVar, Self
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import ServiceMap
@@ -41,6 +41,7 @@ IMAGE = "image"
 class ComposeSystem(ExternalSystem):
     """The base class of systems that run as a Compose project."""
 
+    clusters: ClassVar[tuple[str, ...]] = ("docker", "local")
     has_local_files = False
     new_image = ""
     """The image that an upgrade has named."""

@@ -9,6 +9,7 @@ from xml.etree import ElementTree
 import pytest
 from click.testing import CliRunner
 
+import rashomon
 from rashomon.cli.main import main
 from rashomon.harness.runs import checked_clients
 from rashomon.harness.runs.client_check import ClientCheck
@@ -73,6 +74,12 @@ def test_run_lists_the_check_and_forgets_it_after_a_clean_one():
     assert failed.get("name").startswith("check of the client")
     assert CliRunner().invoke(main, ["run", "run.yaml"]).exit_code == 0
     assert ElementTree.parse("results/run/junit.xml").find(".//failure") is None
+
+
+def test_the_function_returns_the_check_as_its_last_run():
+    results = rashomon.run("run.yaml")
+    assert [run.verdict for run in results.runs] == ["valid", "violation"]
+    assert not results.as_expected
 
 
 def test_a_search_has_a_finding_that_later_invocations_keep():
