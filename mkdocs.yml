@@ -53,6 +53,7 @@ nav:
       - how-to/write-a-client.md
       - how-to/test-a-database.md
       - how-to/test-a-lock.md
+      - how-to/test-a-flask-store.md
       - how-to/test-a-compose-project.md
       - how-to/use-the-runner.md
       - how-to/find-races-in-a-recording.md

@@ -1,8 +1,8 @@
 """Measures the time that the runner container adds to a command, once its image is built.
 
 Each command runs on the tutorial's shop, alternately directly and in the runner. `run --only` with a name that matches no
-case loads the campaign and ends, so its time is mostly overhead. Needs `make images`, and an engine on which Compose projects
-can run directly.
+case loads the campaign and ends, so its time is mostly overhead. Needs `scripts/build-images --all`, and an engine on which
+Compose projects can run directly.
 
     python bench/runner.py [--times 5]
 """

@@ -16,7 +16,7 @@ PASSWORD = "open sesame 17"
 
 
 def shop_image(variable: str, official: str) -> str:
-    """Return an official image, or the substitute that `make images` has built."""
+    """Return an official image, or the substitute that `scripts/build-images --all` has built."""
     return Variables(DOCS / "tutorial" / "shop", {}).substitute(f"${{{variable}:-{official}}}")
 
 

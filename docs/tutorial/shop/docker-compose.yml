@@ -1,5 +1,5 @@
 # A small shop. SHOP_BUG switches on one of the bugs that api/shop.py lists.
-# If no registry can be reached, `make images` builds substitutes for the three images, and writes their names to .env.
+# If no registry can be reached, `scripts/build-images --all` builds substitutes for the three images, and names them in .env.
 services:
   api:
     build: &build

@@ -28,6 +28,7 @@ from rashomon.harness.clusters.detached.kinds import (
     DetachedProcesses,
     describe_foreign_containers,
     describe_origin,
+    how_to_start,
     kind_without_record,
 )
 from rashomon.harness.clusters.failed_starts import FailedStart
@@ -123,7 +124,7 @@ def _nothing_is_up(kind: str | None, failed: Sequence[str]) -> list[str]:
     given, the containers of other directories are mentioned too.
     """
     option = f" --cluster {kind}" if kind else ""
-    lines = [f"no {f'{kind} ' if kind else ''}cluster is up: start one with `rashomon up{option}`", *failed]
+    lines = [f"no {f'{kind} ' if kind else ''}cluster is up: {how_to_start(option)}", *failed]
     return lines if kind else [*lines, *describe_foreign_containers()]
 
 
@@ -343,7 +344,7 @@ def _choose_logs(last: bool) -> ClusterRecord | FailedStart | DetachedKind:
     if not others:
         if not last and describe_foreign_containers():
             return DETACHED_KINDS["docker"]
-        raise ClusterError("no cluster is up, and no start has failed: start a cluster with `rashomon up my.yaml`")
+        raise ClusterError(f"no cluster is up, and no start has failed: {how_to_start(' my.yaml')}")
     return others[0]
 
 

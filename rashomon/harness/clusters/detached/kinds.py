@@ -230,6 +230,16 @@ def describe_foreign_containers() -> list[str]:
     )
 
 
+def how_to_start(option: str = "") -> str:
+    """Return the advice for a directory without a cluster. Faults need a network that a user's own containers lack."""
+    if current_directory() not in _directories_of_containers(of_any_project=True):
+        return f"start one with `rashomon up{option}`"
+    return (
+        "faults cannot reach the containers that `docker compose up` has started from your own Compose file, so describe "
+        "the project with `rashomon init`, and start a copy of it with `rashomon up NAME.yaml`"
+    )
+
+
 def describe_origin(record: ClusterRecord | FailedStart) -> str:
     return f"{record.title}, started in {record.folder or 'an unknown directory'}"
 
@@ -252,13 +262,13 @@ def _find_containers() -> list[DetachedReplica]:
     ]
 
 
-def _directories_of_containers() -> list[str]:
+def _directories_of_containers(of_any_project: bool = False) -> list[str]:
     """Return the directories of the docker-compose.yml files that have containers. Empty if Docker is not available."""
-    from rashomon.harness.clusters.hosts.docker.engine import Engine
+    from rashomon.harness.clusters.hosts.docker.engine import LABEL, PROJECT, Engine
 
     try:
         with Engine() as engine:
-            return engine.project_directories()
+            return engine.project_directories(PROJECT if of_any_project else LABEL)
     except ClusterError:  # not an error, because the user did not ask for Docker
         return []
 

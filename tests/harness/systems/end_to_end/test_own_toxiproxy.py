@@ -72,6 +72,7 @@ def run_with(*faults):
 def test_three_commands_find_the_bug_and_the_fix_passes(store):
     run_compose(store / "docker-compose.yml", "rashomon-test-store", ["up", "--detach"], {}, 300)
     try:
+        assert "rashomon up NAME.yaml" in command("status")[1]
         code, output = command("init", "docker-compose.yml", "--name", "store", "--examples", "examples.txt")
         assert code == 0, output
         code, output = command("run", "break-store.yaml")

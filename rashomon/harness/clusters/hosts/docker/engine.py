@@ -235,10 +235,10 @@ class Engine:
         wait_until(lambda: read() or self.container(container.id).state != "up", _TOKEN_SECONDS)
         return replace(container, token=read())
 
-    def project_directories(self) -> list[str]:
-        """Return the directories of the docker-compose.yml files that have containers, whether running or not."""
+    def project_directories(self, label: str = LABEL) -> list[str]:
+        """Return the directories of the Compose files that have containers with this label, whether running or not."""
         with _as_cluster_error("the containers could not be listed"):
-            listed = self._client.api.containers(all=True, filters={"label": LABEL})
+            listed = self._client.api.containers(all=True, filters={"label": label})
             return sorted({entry["Labels"].get(WORKING_DIRECTORY, "") for entry in listed})
 
     def container(self, identifier: str) -> Container:
