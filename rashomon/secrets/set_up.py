@@ -47,7 +47,7 @@ _SHELL = re.compile(r"#!.*\b(ba|da|z)?sh\b")
 _KEY_FILE = re.compile(r"pass|pw|secret|token|key(file)?$|cookie|userlist", re.IGNORECASE)
 _LONE_WORD = re.compile(r'\s*"?([^\s":=(]+=*)"?\s*')
 _BASE64_WORD = re.compile(r"[\w+/-]{22,}")
-_BYTES_AS_NUMBERS = re.compile(r"(?:\b(?:0x\w\w|\d{1,3}),\s*){15}|(?:\\x\w\w){8}")
+_BYTES_AS_NUMBERS = re.compile(r"(?:\b(?:0x\w\w|\d{1,3}),\s*){15}|(?:\\x\w\w.{0,12}?){4}")
 _ACCOUNTS = re.compile(r"(admin|user|account|login|password|token|credential)s", re.IGNORECASE)
 """Matches the heading of a section whose settings may be names with their passwords."""
 _NAME_KEY = r"(?i:user(?:name)?|role|db(?:name)?|database|image|host(?:name)?|name|uuid|cluster.id)"

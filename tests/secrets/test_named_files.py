@@ -50,6 +50,10 @@ def stored_files(project, name, content):
         ("id.json", str(list(range(100, 164)))),
         ("ring.yaml", f"current: {HEX}\n"),
         ("settings.py", f'MATERIAL = bytes.fromhex("{HEX}")\n'),
+        ("signing.py", f"SIGNING = {bytes.fromhex('5f3523791fec5d2f9a4111f34207614c')!r}\n"),
+        ("users.json", '{"ann": {"email": "ann@example.org", "diagnosis": "asthma"}}'),
+        ("users.xml", "<users><user><email>ann@example.org</email></user></users>"),
+        ("dump.sql", "INSERT INTO users VALUES (1, 'ann@example.org');\n"),
         ("certs/server.conf", "port = 8000\nlog_level = information\n"),
     ],
 )
@@ -68,8 +72,7 @@ def test_a_file_that_could_be_guessed_from_its_hash_is_only_named(tmp_path):
         ("store.py", f'API_TOKEN = "{HEX}"\nprint("started")\n'),
         ("start", f"#!/bin/sh\nexec server --password {HEX}\n"),
         ("redis.conf", f"dir /var/lib/redis/6379/data-2\nrequirepass {HEX}\n"),
-        ("config.json", f'{{"maxClientConnectionsPerHost":60,"secret":"{HEX}"}}'),
-        ("schema.sql", f"CREATE USER ann PASSWORD '{HEX}';\n"),
+        ("config.yaml", f'{{"maxClientConnectionsPerHost":60,"secret":"{HEX}"}}'),
     ],
 )
 def test_code_and_configuration_are_copied_without_their_secrets(tmp_path, name, content):

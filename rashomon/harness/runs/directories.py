@@ -23,6 +23,8 @@ from rashomon.secrets.set_up import CONFIGURATION, copy_without_secrets, may_hol
 HASHES = "SHA256SUMS"
 _REFERENCED_FILE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
 _MAX_COPIED_FILE_BYTES = 1_000_000
+_MAY_BE_DATA = (".json", ".xml")
+"""These formats hold a user's records as often as settings, and so does SQL."""
 _MIN_HASHED_BYTES = 32
 """A shorter file may hold a password, which could be guessed from its hash."""
 _MAX_HASHED_BYTES = 256 * 2**20
@@ -72,9 +74,9 @@ def save_system(spec: RunSpec, directory: Path) -> None:
 
 def _may_be_shared(file: Path) -> bool:
     """Return whether a file is small, is source code or configuration, and has nothing left that may be a key."""
-    if file.stat().st_size > _MAX_COPIED_FILE_BYTES:
+    if file.stat().st_size > _MAX_COPIED_FILE_BYTES or file.suffix in _MAY_BE_DATA:
         return False
-    has_known_suffix = file.suffix and (is_code(file) or CONFIGURATION.fullmatch(file.suffix) or file.suffix == ".sql")
+    has_known_suffix = file.suffix and (is_code(file) or CONFIGURATION.fullmatch(file.suffix))
     return bool(has_known_suffix or file.read_bytes().startswith(b"#!")) and not may_hold_key(file)
 
 
