@@ -116,7 +116,7 @@ def setup_candidates(examples: Sequence[Example], write: Candidate) -> list[Cand
         and names & _verbs(example)
         and write.sample_key not in (word.text for word in words_in(example))
     ]
-    return _best([(0, step) for step in steps], _MAX_CHANGES)
+    return _distinct(steps)[:_MAX_CHANGES]
 
 
 def without_route(examples: Sequence[Example], write: Candidate) -> list[Example]:
@@ -161,10 +161,8 @@ def _writes(examples: Sequence[Example]) -> list[Candidate]:
     read_keys = {key.text for _, key in _possible_reads(examples)}
     scored = []
     for example in examples:
-        verbs = _verbs(example)
-        if {"create", "table"} <= verbs and "(" in f"{example.path}{example.body}":
-            continue
-        if not verbs & WRITING and ((example.method == "GET" and not _has_pair(example)) or verbs & READING):
+        creates_table = {"create", "table"} <= _verbs(example) and "(" in f"{example.path}{example.body}"
+        if creates_table or _may_read(example):
             continue
         words = words_in(example)
         pairs = [
@@ -229,15 +227,12 @@ def _sends_only_key(example: Example) -> bool:
 
 def read_candidates(examples: Sequence[Example], write: Candidate) -> list[Candidate]:
     """Return the possible reads for a write: the matching examples, others that read data, and derived ones."""
-    matching = matching_reads(examples, write)
     others = [
         (key_score(key), _candidate(example, key=key))
         for example, key in _possible_reads(examples)
-        if example.method == "GET" and any(word in READING or word in DATA for word in words_of(example.route))
+        if key_score(key) > 0 and example.method == "GET" and not (READING | DATA).isdisjoint(words_of(example.route))
     ]
-    likely = [(score, read) for score, read in others if score > 0]
-    reads = [*matching, *_best(likely, _MAX_PER_EXAMPLE // 2), *_derived_reads(write)]
-    return _best([(0, read) for read in reads], len(reads))
+    return _distinct([*matching_reads(examples, write), *_best(others, _MAX_PER_EXAMPLE // 2), *_derived_reads(write)])
 
 
 def matching_reads(examples: Sequence[Example], write: Candidate) -> list[Candidate]:
@@ -275,7 +270,7 @@ def status_candidates(examples: Sequence[Example]) -> list[Candidate]:
     queries = [example for example in examples if example.method == "GET" and not _verbs(example) & WRITING]
     # These requests are sent unchanged, so a path that may do anything else is left alone.
     about_status = filter(_is_about_status, queries)
-    return _best([(0, _candidate(example)) for example in about_status], _MAX_READS)
+    return _distinct(map(_candidate, about_status))[:_MAX_READS]
 
 
 def delete_candidates(deletions: Sequence[Example], known: Sequence[Candidate]) -> list[Candidate]:
@@ -404,11 +399,14 @@ def _derived_reads(write: Candidate) -> Iterator[Candidate]:
 
 
 def _best(scored: Iterable[tuple[int, Candidate | None]], limit: int) -> list[Candidate]:
+    return _distinct(candidate for _, candidate in sorted(scored, key=lambda pair: -pair[0]))[:limit]
+
+
+def _distinct(candidates: Iterable[Candidate | None]) -> list[Candidate]:
     distinct: dict[str, Candidate] = {}
-    for _, candidate in sorted(scored, key=lambda pair: -pair[0]):
-        if candidate is not None:
-            distinct.setdefault(json.dumps([candidate.operation, candidate.needs_strings]), candidate)
-    return list(distinct.values())[:limit]
+    for candidate in filter(None, candidates):
+        distinct.setdefault(json.dumps([candidate.operation, candidate.needs_strings]), candidate)
+    return list(distinct.values())
 
 
 def _verbs(example: Example) -> set[str]:

@@ -141,6 +141,7 @@ class CommandReader:
         self._is_own_host = is_own_host
         self.values: dict[str, str] = {}
         self._exported: dict[str, str] = {}
+        """The assignment of each exported variable, by its name."""
         self._session: CommandExample | None = None
         """The latest call without an operation. It may have started an interactive program."""
         self._has_later_call = False
@@ -156,7 +157,7 @@ class CommandReader:
         for name, value in ASSIGNMENT.findall(line):
             self.values[name] = expand(value, self.values)
             if "export " in line:
-                self._exported[name] = self.values[name]
+                self._exported[name] = f"{name}={self.values[name]}"
 
     def split_pipe(self, text: str) -> tuple[str | None, list[str]]:
         """Return what `echo` or `printf` sends to the command of a labelled line, and its words. Raises `LeftOut`."""
@@ -169,7 +170,7 @@ class CommandReader:
         """Return the command of a labelled line, which may also call another program. Raises `LeftOut`."""
         piped, words = self.split_pipe(text)
         variables, others = split_command(shlex.join(words))
-        exported = [f"{name}={value}" for name, value in self._exported.items()]
+        exported = self._exported.values()
         if not others:
             raise LeftOut("it calls no program: add one")
         call = self._as_call(words, piped)
@@ -271,7 +272,7 @@ class CommandReader:
         if "cargo" in words[:index] and "--" in arguments:
             arguments = arguments[arguments.index("--") + 1 :]
         assignments = [word for word in words[:index] if "=" in word and word.partition("=")[0].isidentifier()]
-        exported = [f"{name}={value}" for name, value in self._exported.items()]
+        exported = self._exported.values()
         variables = [word for word in (*exported, *assignments) if _VARIABLE.fullmatch(word)]
         ignored = [word.partition("=")[0] for word in assignments if word not in variables]
         container = _CONTAINER.search(" ".join(words[:index]))

@@ -41,13 +41,13 @@ class FoundExamples:
     usable: list[Example] = field(default_factory=list)
     left_out: list[str] = field(default_factory=list)
     """A phrase for each other command, with its line and the reason."""
-    deletions: list[Example] = field(default_factory=list, kw_only=True)
+    deletions: list[Example] = field(default_factory=list)
     """The commands that may delete a key. They must never be sent with their own key."""
-    administration: dict[str, Example] = field(default_factory=dict, kw_only=True)
+    administration: dict[str, Example] = field(default_factory=dict)
     """The commands that look like administration, by their phrase in `left_out`."""
-    remarks: list[str] = field(default_factory=list, kw_only=True)
+    remarks: list[str] = field(default_factory=list)
     """A phrase for each part of a command that is not sent as it stands."""
-    credentials: Credentials = field(default_factory=Credentials, kw_only=True)
+    credentials: Credentials = field(default_factory=Credentials)
 
     def add(self, example: Example) -> None:
         (self.deletions if is_deletion(example) else self.usable).append(example)

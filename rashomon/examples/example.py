@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field, replace
+from dataclasses import KW_ONLY, dataclass, field, replace
 
 from rashomon.harness.text import shorten
 
@@ -33,13 +33,14 @@ class Example:
     headers: dict[str, str] = field(default_factory=dict)
     body: str | None = None
     """The text of the body. A multipart form is written like a URL-encoded one."""
-    caption: str = field(default="", kw_only=True)
+    _: KW_ONLY
+    caption: str = ""
     """The comment in the line before the command."""
-    label: str = field(default="", kw_only=True)
+    label: str = ""
     """What the user says that the request does, such as `read`. The request then has placeholders, or their marks."""
-    has_quoted_value: bool = field(default=False, kw_only=True)
+    has_quoted_value: bool = False
     """Whether a labelled request sends its value as a JSON string."""
-    as_shown: Example | None = field(default=None, kw_only=True, compare=False, repr=False)
+    as_shown: Example | None = field(default=None, compare=False, repr=False)
     """The command before it was given the server of another command, if it was."""
 
     def with_all_servers(self) -> Example:
@@ -61,14 +62,15 @@ class CommandExample(Example):
     GET unless the arguments may be a change, so that the same rules rank commands and HTTP requests.
     """
 
-    call: str = field(default="", kw_only=True)
+    _: KW_ONLY
+    call: str = ""
     """The program with its variables. In a session, it also has the program's arguments."""
-    is_session: bool = field(default=False, kw_only=True)
-    opening: str = field(default="", kw_only=True)
+    is_session: bool = False
+    opening: str = ""
     """The line that connects a session to its server."""
-    server_list: str = field(default="", kw_only=True)
+    server_list: str = ""
     """The `call` of a session or else the `path`, with all of its servers, if the example names several."""
-    service: str = field(default="", kw_only=True)
+    service: str = ""
     """The container in which the example runs the program."""
 
     @property

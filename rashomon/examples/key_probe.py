@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from rashomon.examples.forms import LearnedOperation, StoreForms, is_listed
@@ -64,10 +64,10 @@ class KeyProbe:
         """Return a probe whose section has this operation, and sends strings if the operation needs them."""
         general = {"values": "strings"} if needs_strings and "values" not in self.section else {}
         operations = {**self.section["operations"], f: operation}
-        return KeyProbe(self.sender, {**self.section, **general, "operations": operations}, self.writers)
+        return replace(self, section={**self.section, **general, "operations": operations})
 
     def through(self, writer: str) -> KeyProbe:
-        return KeyProbe(self.sender, self.section, [writer])
+        return replace(self, writers=[writer])
 
     def for_sample(self, number: int) -> KeyProbe:
         """Return a probe for one of several samples. The replicas take turns, because their responses may differ."""

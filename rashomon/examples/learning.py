@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 from rashomon.examples.adjustments import with_strongest_read, without_expiry
@@ -46,10 +47,10 @@ class Lesson:
     may_use_any_port: bool
     host_names: list[str]
     """The service of each replica in a Compose project."""
-    credentials: Credentials = field(default_factory=Credentials, kw_only=True)
-    outcome_lines: list[str] = field(default_factory=list, kw_only=True)
+    credentials: Credentials = field(default_factory=Credentials)
+    outcome_lines: list[str] = field(default_factory=list)
     """The lines of a command's output that looked like a log, until an experiment showed that they report a success."""
-    leader_port: int | None = field(default=None, kw_only=True)
+    leader_port: int | None = None
     """The port that the line `leader:` names, as the replicas see it."""
 
 
@@ -61,14 +62,14 @@ class LearnedDescription:
     """A line for each thing that was learned."""
     problems: list[str]
     """A sentence for each thing that could not be learned."""
-    has_delete: bool = field(default=False, kw_only=True)
-    sent: str = field(default="", kw_only=True)
+    has_delete: bool = False
+    sent: str = ""
     """A sentence that lists the requests of the experiments."""
-    guesses: str = field(default="", kw_only=True)
+    guesses: str = ""
     """The text of a file with the labelled lines, if they were guessed."""
-    ports: list[int] = field(default_factory=list, kw_only=True)
+    ports: list[int] = field(default_factory=list)
     """The port of each replica's clients."""
-    failure: str = field(default="", kw_only=True)
+    failure: str = ""
     """Why no example works. There is no description then."""
 
 
@@ -173,17 +174,13 @@ def _experiment(
         operations = as_queue(operations)
     role = roles.choose(auxiliaries)
     described = operations | ({"role": role.operation} if role else {})
+    as_variables = partial(lesson.credentials.as_variables, is_command=isinstance(sender, CommandExampleSender))
     for operation in described.values():
-        operation.request = lesson.credentials.as_variables(
-            operation.request, is_command=isinstance(sender, CommandExampleSender)
-        )
+        operation.request = as_variables(operation.request)
     general = {**sender.settings, **probe.section}
     del general["operations"]
     if sender.setup:
-        is_command = isinstance(sender, CommandExampleSender)
-        general["setup"] = [
-            lesson.credentials.as_variables(step.operation, is_command=is_command) for step in sender.setup
-        ]
+        general["setup"] = [as_variables(step.operation) for step in sender.setup]
     lines = [
         *([DELIVERY_LINE] if requests.is_queue else []),
         *([_line(0, "without_clients", auxiliaries, _NO_CLIENTS)] if auxiliaries else []),

@@ -189,9 +189,7 @@ class RequestSearch:
         write = trial.write
         by_response = {str(attempt).partition(": ")[2]: str(attempt) for attempt in reversed(trial.attempts)}
         responses = "; ".join(by_response.values())
-        start = (
-            f"`{write.operation['request']}` (line {write.example.line}) on port {self._sender.port} got {responses}"
-        )
+        start = f"{write} on port {self._sender.port} got {responses}"
         reads = self._lines.reads(write)
         if trial.problem:
             return f"{start}, but {trial.problem}"

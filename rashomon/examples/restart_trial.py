@@ -96,7 +96,7 @@ def _try_on(system: type[ExternalSystem], kept: KeptCluster | None, say: Callabl
         if after_kill and after_kill.target == failure.target and failure.is_in(after_kill.error):
             report.failure = failure.model_copy(update={"after": ["restart", "kill"]})
     elif isinstance(host := trial.cluster.host, LineProcesses) and (
-        delays := _delays_in_reverse(system.description, host.first_start_seconds)
+        delays := _delays_in_reverse(system.description, host.restart_lines.first_start_seconds)
     ):
         say("Trying whether the replicas can start at the same time ...")
         report.can_start_together = _can_start_together(system, delays, trial.healthy)

@@ -170,18 +170,13 @@ class RoleSearch:
             self.problem += f". It was sent to the port of the clients, because no replica has the port {stated_port}"
 
     def _has_port(self, port: int) -> bool:
-        return port in self._client_ports or self._sender.ports_like(port) is not None
-
-    @property
-    def _client_ports(self) -> list[int]:
-        port = self._sender.port
-        return port if isinstance(port, list) else [port] * len(self._sender.replicas)
+        return port in self._sender.ports or self._sender.ports_like(port) is not None
 
     def _request_of(self, keys: dict[str, Any], port: int | None) -> _RoleRequest:
         if not (self._is_labelled and port):
             return _RoleRequest(keys)
-        if port in self._client_ports:
-            return _RoleRequest(keys, owner=self._sender.replicas[self._client_ports.index(port)])
+        if port in self._sender.ports:
+            return _RoleRequest(keys, owner=self._sender.replicas[self._sender.ports.index(port)])
         return _RoleRequest(keys, self._sender.ports_like(port))
 
     @property
@@ -281,7 +276,33 @@ class RoleSearch:
         return found.is_named_so or (found.leader == self.leader and not _is_number(found.leader_role))
 
     def _leader_names(self, fields: Mapping[str, Mapping[str, Any]]) -> Iterator[_RoleField]:
-        return _leader_names(fields, self._sender.replicas, self._host_names, self._port_lists)
+        """Yield the fields in which all responses name the same leader, if the names or the ports of the replicas are known."""
+        replicas = self._sender.replicas
+        columns = dict(_columns(fields))
+        stated_names = [list(own.values()) for own in columns.values() if len(own) == len(replicas)]
+        for path, values in columns.items():
+            named = next(iter(values.values()))
+            if any(value != named for value in values.values()):
+                continue
+            if type(named) not in (str, int) or _IP_ADDRESS.search(str(named)):  # the next cluster has other addresses
+                continue
+            may_be_counter = str(named).isdecimal() and path and not _ABOUT_LEADER.search(path)
+            own_names = (
+                [] if may_be_counter else [names for names in stated_names if _are_names(names) and named in names]
+            )
+            for words in (replicas, self._host_names):
+                own_names += _spellings(str(named), words)
+            for names in own_names:
+                leader = replicas[names.index(named)]
+                for ports in self._port_lists:  # as in `n2:8002`
+                    by_port = (_spellings(str(name), ports) for name in names)
+                    names = [spelled[0][index] if spelled else names[index] for index, spelled in enumerate(by_port)]
+                template = str(names[0]).replace(replicas[0], "$ME")
+                is_regular = [template.replace("$ME", replica) for replica in replicas] == names
+                yield _RoleField(path, leader, template if is_regular else names)
+            for ports in () if own_names else self._port_lists:
+                for names in _spellings(str(named), ports):
+                    yield _RoleField(path, replicas[names.index(str(named))], names, is_port=True)
 
     def _find_sole_acceptor(self, meanings: ResponseMeanings, operation: LearnedOperation, success: str) -> None:
         """Send an operation as `role`, which follows no redirects. Note the replica that alone serves it, if there is one."""
@@ -391,38 +412,6 @@ def _own_roles(fields: Mapping[str, Mapping[str, Any]]) -> Iterator[_RoleField]:
                 found = found._replace(leader_role=True)
             if len(others) == 1 or found.is_named_so:
                 yield found
-
-
-def _leader_names(
-    fields: Mapping[str, Mapping[str, Any]],
-    replicas: Sequence[str],
-    host_names: Sequence[str],
-    port_lists: Sequence[Sequence[int]],
-) -> Iterator[_RoleField]:
-    """Yield the fields in which all responses name the same leader, if the names or the ports of the replicas are known."""
-    columns = dict(_columns(fields))
-    stated_names = [list(own.values()) for own in columns.values() if len(own) == len(replicas)]
-    for path, values in columns.items():
-        named = next(iter(values.values()))
-        if any(value != named for value in values.values()):
-            continue
-        if type(named) not in (str, int) or _IP_ADDRESS.search(str(named)):  # the next cluster has other addresses
-            continue
-        may_be_counter = str(named).isdecimal() and path and not _ABOUT_LEADER.search(path)
-        own_names = [] if may_be_counter else [names for names in stated_names if _are_names(names) and named in names]
-        for words in (replicas, host_names):
-            own_names += _spellings(str(named), words)
-        for names in own_names:
-            leader = replicas[names.index(named)]
-            for ports in port_lists:  # as in `n2:8002`
-                by_port = (_spellings(str(name), ports) for name in names)
-                names = [spelled[0][index] if spelled else names[index] for index, spelled in enumerate(by_port)]
-            template = str(names[0]).replace(replicas[0], "$ME")
-            is_regular = [template.replace("$ME", replica) for replica in replicas] == names
-            yield _RoleField(path, leader, template if is_regular else names)
-        for ports in () if own_names else port_lists:
-            for names in _spellings(str(named), ports):
-                yield _RoleField(path, replicas[names.index(str(named))], names, is_port=True)
 
 
 def _spellings(text: str, words: Sequence[str | int]) -> list[list[Any]]:

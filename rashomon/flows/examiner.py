@@ -69,7 +69,7 @@ class FlowExaminer:
         self._is_known = is_known
         self._rng = rng_for(0, self.model.plan.prefix, self.model.plan.flow)
         self._orders_with_gap: set[Order] = set()
-        self._single_orders = [self.requests_for([action]) for action in self.model.plan.actions]
+        self.single_orders = [self.requests_for([action]) for action in self.model.plan.actions]
 
     def requests_for(self, actions: Sequence[str]) -> Order:
         """Assign the actions to different replicas, if there are several."""
@@ -81,16 +81,16 @@ class FlowExaminer:
         if self.runner.may_have_missed_polls:
             self.runner.relearn_polls()
             self.warm_up()
-        self.learn([(), *self._single_orders])
+        self.learn([(), *self.single_orders])
 
     def warm_up(self) -> None:
         """Run each action in a trial that is not compared. The next trial's counters are measured from here."""
-        for order in self._single_orders:
+        for order in self.single_orders:
             self.run(Schedule("warm-up", order))
 
     def revisit_actions(self) -> None:
         """Run each action alone again, and then no action. This reveals slow changes, and observers that have gone blind."""
-        self._run_serially([*self._single_orders, ()])
+        self._run_serially([*self.single_orders, ()])
 
     def learn_with_gap(self, order: Order, patience_seconds: float = 0.0) -> None:
         """Run a serial order again. The first time, its last request is delayed into another second of the clock."""
@@ -228,16 +228,13 @@ class FlowExaminer:
             is_reordered = number > 0 and len(order) > 1  # the first order has given these requests their time
             self.learn_with_gap(order, 0.0 if is_reordered else serial_patience)
         self._run_experiment(trial.schedule, patience)
-        while self._wrong_trials(trial.schedule) and len(self._trials(trial.schedule)) < self._repetitions:
+        while self._wrong_trials(trial.schedule) and len(self.model.trials_with(trial.schedule)) < self._repetitions:
             self._is_wrong(self.run(trial.schedule, patience))
             self._run_serially(self._orders_of(self._wrong_trials(trial.schedule)))
         self._on_examined()
 
-    def _trials(self, schedule: Schedule) -> list[FlowTrial]:
-        return [trial for trial in self.model.trials if trial.schedule == schedule]
-
     def _wrong_trials(self, schedule: Schedule) -> list[FlowTrial]:
-        return [trial for trial in self._trials(schedule) if self.model.has_anomaly(trial)]
+        return [trial for trial in self.model.trials_with(schedule) if self.model.has_anomaly(trial)]
 
     def _orders_of(self, trials: Sequence[FlowTrial]) -> list[Order]:
         return list(dict.fromkeys(order for trial in trials for order in self.model.relevant_orders(trial)))

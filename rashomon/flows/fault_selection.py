@@ -24,6 +24,7 @@ from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS, T
 from rashomon.harness.engine.step_faults import steps_at_message
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.flow_trials import HoldPoint, StepFault, TrialMessage
+from rashomon.harness.history.operations import grouped
 
 _MAX_COMMIT_ROUNDS = 12
 """All commits have the same text, so only many of them are taken for a loop."""
@@ -87,19 +88,15 @@ class RequestProfile:
 
 def first_pass(candidates: Sequence[FaultCandidate]) -> list[FaultCandidate]:
     """Choose one fault for each commit, and one kill for each service. The two kinds take turns, and workers die first."""
-    faults_by_commit = defaultdict[HoldPoint, list[FaultCandidate]](list)
-    kills_by_service = defaultdict[str, list[FaultCandidate]](list)
-    for candidate in candidates:
-        if candidate.rank is not StepRank.COMMIT:
-            continue
-        if candidate.point:
-            faults_by_commit[candidate.point].append(candidate)
-        if needs_restart(candidate.fault):
-            kills_by_service[candidate.fault.service].append(candidate)
+    commits = [candidate for candidate in candidates if candidate.rank is StepRank.COMMIT]
+    faults_by_commit = grouped(commits, lambda candidate: candidate.point)
+    all_kills = (candidate for candidate in commits if needs_restart(candidate.fault))
+    kills_by_service = grouped(all_kills, lambda candidate: candidate.fault.service)
     # After a lost response, the commit has happened although its sender sees an error.
     at_commits = [
         min(faults, key=lambda candidate: (needs_restart(candidate.fault), candidate.fault.step != "response"))
-        for faults in faults_by_commit.values()
+        for point, faults in faults_by_commit.items()
+        if point
     ]
     # A request reaches its queue after its database, and a queue is more likely to lose data.
     kills = [_most_harmful_kill(kills) for kills in reversed(kills_by_service.values())]

@@ -88,9 +88,7 @@ class FlowFinder(ABC):
 
     def _take_step(self, schedule: Schedule, execute: Callable[[Schedule], object]) -> None:
         """Execute a schedule, unless it is settled. The verdict of this run still needs each kind of trial for each pair."""
-        similar = (
-            trial for trial in self._model.trials if trial.is_concurrent and trial.schedule.kind == schedule.kind
-        )
+        similar = (trial for trial in self._model.concurrent_trials if trial.schedule.kind == schedule.kind)
         tested = (sorted(trial.schedule.actions) for trial in similar)
         if schedule in self._settled and sorted(schedule.actions) in tested:
             name = schedule.hold_name or f"{' and '.join(schedule.actions)} at once"

@@ -61,10 +61,9 @@ class HalfDoneFinder(FlowFinder):
         examiner.learn_actions()
         if any(problems_of_serial_trials(self._model)):
             return
-        orders = [examiner.requests_for([action]) for action in self._model.plan.actions]
-        for order in orders:  # a value that follows the clock must not cause a wait for recovery
+        for order in examiner.single_orders:  # a value that follows the clock must not cause a wait for recovery
             examiner.learn_with_gap(order)
-        passes = [self._add_schedules(order) for order in orders]
+        passes = list(map(self._add_schedules, examiner.single_orders))
         first = self._order_first_pass(passes)
         ranked = self._ranked()
         named = [schedule for schedule in ranked if schedule.hold_name == self._options.hold]

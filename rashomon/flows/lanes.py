@@ -12,7 +12,7 @@ ms      redeem (n1)                   redeem (n2)
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import groupby
 from typing import Literal
 
@@ -112,11 +112,13 @@ def _message_rows(trial: FlowTrial) -> Iterator[LaneRow]:
         ends = plain_text(f"{name_of(point.source)} → {name_of(point.target)}", 80)
         is_related = not held_tables.isdisjoint(message.tables)
         is_contended = point.occurrence == 1 and message.conflicts_with(competing[lane])
-        row = LaneRow(message.time, lane, "message", plain_text(str(point), 200), ends, is_related, is_contended)
-        row = replace(row, detail=plain_text(message.statement, MAX_WHOLE_LENGTH))
-        yield replace(row, kind="held") if message.is_held else row
+        text = plain_text(str(point), 200)
+        detail = plain_text(message.statement, MAX_WHOLE_LENGTH)
+        yield LaneRow(
+            message.time, lane, "held" if message.is_held else "message", text, ends, is_related, is_contended, detail
+        )
         if message.is_held and trial.result.released is not None and trial.schedule.fault is None:
-            yield LaneRow(max(row.time, trial.result.released), lane, "released", row.text)
+            yield LaneRow(max(message.time, trial.result.released), lane, "released", text)
 
 
 def _requests_of(messages: Sequence[TrialMessage]) -> Iterator[int | None]:

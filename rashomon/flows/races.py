@@ -20,7 +20,7 @@ from rashomon.flows.hold_selection import Chance, holds_against_request, holds_a
 from rashomon.flows.messages import IN_LOOP, common_messages, middle_rounds
 from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.clusters.executables.statements import TRANSACTION_ENDS
-from rashomon.harness.history.flow_trials import READING_METHODS, FlowTrial, Schedule, TrialMessage
+from rashomon.harness.history.flow_trials import READING_METHODS, Schedule, TrialMessage
 from rashomon.harness.text import list_first
 
 _MAX_LISTED = 5
@@ -73,14 +73,11 @@ class RaceFinder(FlowFinder):
     def _try_queued_holds(self) -> Iterator[None]:
         while self._likely:
             schedule = self._likely[0]
-            if self._trial_of(schedule):
+            if self._model.trials_with(schedule):
                 del self._likely[0]
             else:
                 yield from self._try_first(self._likely)
             self._postpone_locked_holds(schedule)
-
-    def _trial_of(self, schedule: Schedule) -> FlowTrial | None:
-        return next((trial for trial in reversed(self._model.trials) if trial.schedule == schedule), None)
 
     def _try_possible_schedules(self) -> Iterator[None]:
         for schedules in (self._at_once, self._possible):
@@ -95,10 +92,10 @@ class RaceFinder(FlowFinder):
 
     def _postpone_locked_holds(self, tried: Schedule) -> None:
         """If a hold has blocked the other request, skip to the commit. The holds in between would block it too."""
-        trial = self._trial_of(tried)
+        trials = self._model.trials_with(tried)
         if (
-            trial is None
-            or trial.result.overlap != "blocked"
+            not trials
+            or trials[-1].result.overlap != "blocked"
             or tried.hold is None
             or tried.hold.text in TRANSACTION_ENDS
         ):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import json
 import secrets
 import threading
 import time
@@ -18,6 +17,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from rashomon.flows.action_values import ActionValues
+from rashomon.flows.checkers.fields import json_or_text
 from rashomon.flows.checkers.refusals import describe_response, is_success
 from rashomon.flows.database.client import SqlError
 from rashomon.flows.database.observers import DatabaseObservers
@@ -55,6 +55,15 @@ class _SessionExpired(Exception):
 
 class StepRejected(StepFailed):
     """A step failed in a way that waiting is unlikely to change, such as a 404."""
+
+
+@contextmanager
+def failing_step_on(kind: type[Exception]) -> Iterator[None]:
+    """Turn the errors of a store into `StepFailed`."""
+    try:
+        yield
+    except kind as error:
+        raise StepFailed(str(error)) from None
 
 
 @dataclass
@@ -140,8 +149,8 @@ class WrittenSteps(TrialSteps):
 
     def _set_up_once(self) -> None:
         """Run `setup`, and log in the users of the actions, so that no login happens inside an action."""
-        with self._databases() as databases:
-            databases.begin_trial(self._flow, self.unique)
+        with failing_step_on(SqlError):
+            self._sender.databases.begin_trial(self._flow, self.unique)
         for number, step in enumerate(self._flow.setup, 1):
             name = f"step {number} of `setup`"
             if isinstance(step, CommandStep):
@@ -152,8 +161,8 @@ class WrittenSteps(TrialSteps):
         for user in sorted(users.intersection(self._sender.http.users_with_login)):
             if error := _error_of(self._send(None, user)):
                 raise StepFailed(error)
-        with self._databases() as databases:
-            databases.end_setup(self._flow)
+        with failing_step_on(SqlError):
+            self._sender.databases.end_setup(self._flow)
 
     def act(
         self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
@@ -178,24 +187,17 @@ class WrittenSteps(TrialSteps):
     def observe(self) -> dict[str, ObservedValue]:
         """Run the observers. Databases come last, so that they show all rows of a job that another observer saw finished."""
         written = self._flow.written_observers
-        state = {name: self._observe(f"the observer {name}", step) for name, step in written.items()}
-        with self._databases() as databases:
-            state |= databases.observe(self._flow, self.unique)
+        state = {
+            name: self._action_values.observe(step, partial(self._run_observer, f"the observer {name}", step))
+            for name, step in written.items()
+        }
+        with failing_step_on(SqlError):
+            state |= self._sender.databases.observe(self._flow, self.unique)
         return {name: replace(seen, unix_time=time.time()) for name, seen in state.items()}
-
-    @contextmanager
-    def _databases(self) -> Iterator[DatabaseObservers]:
-        try:
-            yield self._sender.databases
-        except SqlError as error:
-            raise StepFailed(str(error)) from None
-
-    def _observe(self, name: str, step: HttpRequest | CommandStep) -> ObservedValue:
-        return self._action_values.observe(step, partial(self._run_observer, name, step))
 
     def _run_observer(self, name: str, step: HttpRequest | CommandStep, values: Mapping[str, Any]) -> ObservedValue:
         if isinstance(step, CommandStep):
-            return ObservedValue(None, redact_json(_parsed(self._run_command(name, step, values))))
+            return ObservedValue(None, redact_json(json_or_text(self._run_command(name, step, values))))
         for _ in range(_OBSERVER_ATTEMPTS):
             response = self._send(step, values=values)
             if response.status is not None and not (response.asks_for_login and response.location):
@@ -262,9 +264,3 @@ def _describe_failure(response: StepResponse) -> str:
 
 def _error_of(response: StepResponse) -> str:
     return " ".join(response.error.removeprefix(f"{NotDone.__name__}: ").split())
-
-
-def _parsed(output: str) -> Any:
-    with suppress(ValueError, RecursionError):
-        return json.loads(output, parse_constant=str)
-    return output

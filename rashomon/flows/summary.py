@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -12,7 +11,8 @@ import msgspec
 from rashomon.flows.checkers.details import RaceDetails, details_of
 from rashomon.flows.flow_statements import with_whole_statements
 from rashomon.flows.lanes import TrialLanes, lay_out_trial
-from rashomon.harness.history.flow_trials import FLOWS, FlowTrial, RecordedFlow, Schedule, find_flows
+from rashomon.harness.history.flow_trials import FLOWS, FlowTrial, RecordedFlow, find_flows
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.history.values import as_list
 from rashomon.harness.report.operations import describe_schedule, describe_statuses
 from rashomon.harness.report.page import ReportSection
@@ -100,10 +100,7 @@ def _proof(trial: FlowTrial, details: RaceDetails) -> FlowProof:
 
 
 def _tried(flow: RecordedFlow) -> Iterator[TriedSchedule]:
-    trials_by_schedule = defaultdict[Schedule, list[FlowTrial]](list)
-    for trial in flow.trials:
-        if trial.is_concurrent:
-            trials_by_schedule[trial.schedule].append(trial)
-    for schedule, trials in trials_by_schedule.items():
+    concurrent = (trial for trial in flow.trials if trial.is_concurrent)
+    for schedule, trials in grouped(concurrent, lambda trial: trial.schedule).items():
         statuses = _distinct([describe_statuses(trial.result) for trial in trials])
         yield TriedSchedule(flow.plan.flow, describe_schedule(schedule), len(trials), statuses)

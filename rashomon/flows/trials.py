@@ -360,7 +360,7 @@ class TrialRunner:
             seconds = (self.context.history.now() - trial.result.settled) / 1e9
             has_same_fields = set(damage.fields) == set(self.model.differences(earlier, damage.closest))
             return seconds >= _REPEATED_DAMAGE_SECONDS and has_same_fields
-        if any(known.is_concurrent and known.schedule == trial.schedule for known in self.model.trials):
+        if any(known.is_concurrent for known in self.model.trials_with(trial.schedule)):
             return False  # a fault that is repeated may become a proof, which needs one full wait
         lasting = filter(None, map(self._damage, self.unrecovered.values()))
         return any(are_related(self.model, damage, known) for known in lasting)

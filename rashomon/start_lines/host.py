@@ -33,9 +33,8 @@ class LineProcesses(Processes):
         self.children = children
         self._network = network
         self._disks.preparation = "a step of `start`"
-        self._restart_lines = RestartLines(children, network)
-        self.first_start_seconds = self._restart_lines.first_start_seconds
-        """How long each replica has taken to listen."""
+        self.restart_lines = RestartLines(children, network)
+
         self._started: set[str] = set()
         """The replicas that have been started since their files were last erased."""
         self.set_up_commands: dict[str, list[str]] = {}
@@ -50,15 +49,11 @@ class LineProcesses(Processes):
         if place.start > 1 and (command := system.line_of(place.replica).restart):
             line = f"START={place.start}\n{command}"
         elif place.replica in self._started:
-            line = self._restart_lines.line_of(place.replica, system)
+            line = self.restart_lines.line_of(place.replica, system)
         else:
             self._started.add(place.replica)
             return programs
         return replace(programs, commands=system.programs_in_place_of(place.replica, line, place.folder).commands)
-
-    def after_first_start(self, replica: str, ports: Collection[int], seconds: float) -> None:
-        """Look at a replica that has taken `seconds` to listen on one of its ports."""
-        self._restart_lines.record_first_start(replica, ports, seconds)
 
     def neighbors(self, replicas: Collection[str]) -> Neighbors:
         return Neighbors(self.children, replicas, self._disks.sync_local_files)
@@ -72,7 +67,7 @@ class LineProcesses(Processes):
         return super().empty(replica)
 
     def doubt_about_restart(self, replica: str) -> str | None:
-        if self._restart_lines.has_cleanup(replica):
+        if self.restart_lines.has_cleanup(replica):
             return "its line may depend on the clean-up that restarts skip; if it does not, make that a separate line"
         return super().doubt_about_restart(replica)
 
@@ -82,7 +77,7 @@ class LineProcesses(Processes):
         for replica in self._network.replicas:
             with suppress(OSError):  # a running replica has removed a directory
                 paths.add(views.cluster / replica, views.cluster / STEPS, views.hidden_paths())
-        notes = [*super().notes(), *self._restart_lines.notes()]
+        notes = [*super().notes(), *self.restart_lines.notes()]
         if reused := sorted(name_in_project(path, views.project) for path in paths.modified):
             notes.append(
                 f"the replicas changed their copies of files that existed before the run: "

@@ -173,7 +173,7 @@ class OrderedReplicas(ReplicaSet):
         wait_until(lambda: not is_early(), self.ready_seconds)
 
     def _start_again(self, replica: str) -> None:
-        seconds = self._line_host.first_start_seconds.get(replica, 0.0) + _IDLE_SECONDS
+        seconds = self._line_host.restart_lines.first_start_seconds.get(replica, 0.0) + _IDLE_SECONDS
         self._work[replica] = _Work(timing.monotonic() + seconds, 0.0)
         super()._start_again(replica)
 
@@ -246,7 +246,7 @@ class OrderedReplicas(ReplicaSet):
             self._await_other_ports(replica)
             seconds = timing.monotonic() - began_at
             self._record_start(seconds)
-            self._line_host.after_first_start(replica, ports, seconds)
+            self._line_host.restart_lines.record_first_start(replica, ports, seconds)
             del self._start_times[replica]
 
     def _await_other_ports(self, replica: str) -> None:

@@ -39,6 +39,7 @@ class RestartLines:
         self._repeatable: set[str] = set()
         """The replicas whose lines are known to start the same server again."""
         self.first_start_seconds: dict[str, float] = {}
+        """How long each replica has taken to listen."""
 
     def record_first_start(self, replica: str, ports: Collection[int], seconds: float) -> None:
         """Remember the server of a replica that has just begun to listen."""

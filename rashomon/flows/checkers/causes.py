@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import takewhile
 from math import comb
 from typing import NamedTuple
 
@@ -37,7 +38,7 @@ class RaceCause:
 
 
 def find_causes(model: SerialModel) -> list[RaceCause]:
-    compared = (model.compare(trial) for trial in model.trials if trial.is_concurrent)
+    compared = map(model.compare, model.concurrent_trials)
     causes: list[RaceCause] = []
     for deviation in sorted((found for found in compared if found and found.anomaly), key=partial(_rank, model)):
         related = (cause for cause in causes if any(are_related(model, deviation, known) for known in cause.deviations))
@@ -70,6 +71,10 @@ def is_proved(model: SerialModel, schedule: Schedule) -> bool:
 
 def held_message(trial: FlowTrial) -> TrialMessage | None:
     return next((message for message in trial.result.messages if message.is_held), None)
+
+
+def before_hold(messages: Sequence[TrialMessage]) -> list[TrialMessage]:
+    return list(takewhile(lambda message: not message.is_held, messages))
 
 
 class _ProofRank(NamedTuple):
@@ -163,5 +168,5 @@ def rules_out_luck(model: SerialModel, schedule: Schedule, wrong_trials: int, or
     Orders that differ only in their replicas run the same code, so their trials count together.
     """
     serial_trials = min(Counter(trial.schedule.actions for trial in model.trials_of(orders)).values())
-    tried = sum(trial.is_concurrent and trial.schedule == schedule for trial in model.trials)
+    tried = sum(trial.is_concurrent for trial in model.trials_with(schedule))
     return comb(tried, wrong_trials) / comb(tried + serial_trials, wrong_trials) <= model.plan.max_chance

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from rashomon.flows.checkers.causes import RaceCause, find_causes
+from rashomon.flows.checkers.causes import find_causes
 from rashomon.flows.checkers.details import RACES, RaceDetails
 from rashomon.flows.checkers.evidence import REASON_BY_OVERLAP, is_chance, problems_of_flow
 from rashomon.flows.checkers.explain import (
@@ -57,17 +57,18 @@ class FlowsChecker(Checker):
             findings.append(finding)
             statistics[RACES].append(as_json(details))
         for flow, model in zip(flows, models, strict=True):
-            doubts += [f"{flow.plan.flow}: {doubt}" for doubt in _doubts(flow, model, find_causes(model))]
+            doubts += [f"{flow.plan.flow}: {doubt}" for doubt in _doubts(flow, model)]
             _add_statistics(statistics, flow, model)
-        if notes := list(_notes(flows, models)):
-            statistics["note"] = notes
+        notes = list(_notes(flows, models))
         if findings or doubts:
-            for coverage in describe_coverage(flows):
-                statistics.setdefault("note", []).insert(0, coverage)
+            notes[:0] = reversed(list(describe_coverage(flows)))
+        problems = [f"{flow.plan.flow}: {flow.end.problem}" for flow in flows if flow.end and flow.end.problem]
+        if findings and problems:
+            statistics["unfinished"] = problems
+            notes[:0] = problems
+        if notes:
+            statistics["note"] = notes
         if findings:
-            if problems := [f"{flow.plan.flow}: {flow.end.problem}" for flow in flows if flow.end and flow.end.problem]:
-                statistics["unfinished"] = problems
-                statistics["note"] = [*problems, *statistics.get("note", ())]
             return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, statistics)
         if doubts:
             return CheckResult(self.name, "unknown", doubts[0], statistics=statistics, unmet=OPERATIONS_WORKED)
@@ -87,7 +88,7 @@ def _details(merged: MergedCause, rows: Sequence[TableRow]) -> RaceDetails:
         trial=proof.trial.index,
         serial_trial=proof.closest.index,
         shown=sum(deviation.trial.schedule == schedule for deviation in cause.deviations),
-        tried=sum(trial.schedule == schedule for trial in model.trials),
+        tried=len(model.trials_with(schedule)),
         rows=[row.compared for row in rows],
         harm=merged.harm.value,
         damage=merged.worst_damage,
@@ -104,21 +105,21 @@ def finding_of(merged: MergedCause) -> tuple[Finding, RaceDetails]:
     return Finding(FlowsChecker.name, str(proof.anomaly), sentence, model.plan.flow, prefix_end=ended), details
 
 
-def _doubts(flow: RecordedFlow, model: SerialModel, causes: Sequence[RaceCause]) -> Iterator[str]:
+def _doubts(flow: RecordedFlow, model: SerialModel) -> Iterator[str]:
     """Yield the reasons why a flow without findings is not `valid`."""
     if flow.end is None:
         yield "the run ended before all schedules were tried"
     elif flow.end.problem:
         yield flow.end.problem
     yield from problems_of_flow(model)
-    for cause in causes:
+    for cause in find_causes(model):
         if not is_chance(model, cause):
             yield describe_unconfirmed(model, cause.deviations[0])
 
 
 def _add_statistics(statistics: dict[str, Any], flow: RecordedFlow, model: SerialModel) -> None:
     name = flow.plan.source
-    tested = {trial.schedule for trial in flow.trials if trial.is_concurrent}
+    tested = {trial.schedule for trial in model.concurrent_trials}
     statistics["schedules"] += len(tested)
     statistics["ignored_fields"][name] = sorted({*statistics["ignored_fields"].get(name, ()), *model.noise.ignored})
     left_out = statistics["left_out"]

@@ -9,11 +9,12 @@ from itertools import product
 from rashomon.flows.checkers.causes import RaceCause
 from rashomon.flows.checkers.fields import EQUALITIES, FieldPath, name_of_field
 from rashomon.flows.checkers.jobs import job_states
-from rashomon.flows.checkers.noise import FieldRule
+from rashomon.flows.checkers.noise import EXACT_RULES, FieldRule
 from rashomon.flows.checkers.observers import blind_observers, observers_without_data, unobserved_trials
 from rashomon.flows.checkers.refusals import describe_exchange, is_success, refusal_in
 from rashomon.flows.checkers.serial import REPETITIONS, Deviation, SerialModel
-from rashomon.harness.history.flow_trials import READING_METHODS, ActionResponse, FlowTrial, Overlap, Schedule
+from rashomon.harness.history.flow_trials import READING_METHODS, ActionResponse, FlowTrial, Overlap
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.text import join_names, shorten
 
 REASON_BY_OVERLAP: dict[Overlap | None, str] = {
@@ -34,7 +35,7 @@ def problems_of_serial_trials(model: SerialModel) -> Iterator[str]:
     """Yield the reasons why the serial trials could not reveal a race. Nothing else is worth trying then."""
     responses_by_action = defaultdict[str, list[ActionResponse]](list)
     responses_by_replica = defaultdict[str, list[ActionResponse]](list)
-    for trial in model.trials_of(model.serial):
+    for trial in model.serial_trials:
         for request, response in zip(trial.schedule.requests, trial.result.responses, strict=True):
             responses_by_action[request.action].append(response)
             responses_by_replica[request.replica].append(response)
@@ -108,7 +109,7 @@ def problems_of_flow(model: SerialModel) -> Iterator[str]:
     for action in model.plan.actions:
         if model.plan.methods[action] not in READING_METHODS and not has_visible_effect(model, action):
             yield _describe_invisible(model, action)
-    jobs = {job for trial in model.trials_of(model.serial) for job in job_states(model.plan, trial)}
+    jobs = {job for trial in model.serial_trials for job in job_states(model.plan, trial)}
     for observer in model.plan.until:
         if not any(job.is_final and job.observer == observer for job in jobs):
             seen = shorten(", ".join(sorted(job.value for job in jobs if job.observer == observer)), 120) or "nothing"
@@ -128,13 +129,11 @@ def _damage_in_noise(model: SerialModel) -> Iterator[str]:
     Damage can spill over into a later serial trial, and a single odd serial trial turns a field into noise.
     """
     noise = model.noise
-    trials_by_schedule = defaultdict[Schedule, list[FlowTrial]](list)
-    for trial in model.trials:
-        if trial.is_concurrent and trial.schedule.hold_name:
-            trials_by_schedule[trial.schedule].append(trial)
+    held = (trial for trial in model.concurrent_trials if trial.schedule.hold_name)
+    trials_by_schedule = grouped(held, lambda trial: trial.schedule)
     repeated = [trials for trials in trials_by_schedule.values() if len(trials) >= REPETITIONS]
-    for trials, path, rule in product(repeated, noise.rules, (FieldRule.VALUES, FieldRule.CHANGE)):
-        if noise.rules[path] in (FieldRule.VALUES, FieldRule.CHANGE) or not noise.may_have_rule(path, rule):
+    for trials, path, rule in product(repeated, noise.rules, EXACT_RULES):
+        if noise.rules[path] in EXACT_RULES or not noise.may_have_rule(path, rule):
             continue
         seen = _count_values(model, path, rule, trials)
         usual = [_count_values(model, path, rule, serial) for serial in model.serial.values()]
@@ -166,7 +165,7 @@ def _describe_invisible(model: SerialModel, action: str) -> str:
     advice = "add an observer that shows what it changes"
     if model.noise.not_compared:
         advice = f"let `setup` create its data, or {advice}"
-    for trial in model.trials_of(model.serial):
+    for trial in model.serial_trials:
         if trial.schedule.actions == (action,):
             response = describe_exchange(trial.result.responses[0])
             return f"{sentence}: if its response ({response}) means success, {advice}"

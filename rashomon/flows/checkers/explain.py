@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from itertools import takewhile
 
 from rashomon.faults.cluster import CLIENT
-from rashomon.flows.checkers.causes import RaceCause, held_message
+from rashomon.flows.checkers.causes import RaceCause, before_hold, held_message
 from rashomon.flows.checkers.details import ComparedField, RaceDetails
 from rashomon.flows.checkers.fields import FieldPath, template_of, varies
 from rashomon.flows.checkers.harm import is_queue_bookkeeping
@@ -220,8 +219,8 @@ def _start_of_window(cause: RaceCause, proof: FlowTrial) -> TrialMessage | None:
     """Return the last relevant message before the earliest hold that shows the anomaly."""
     trials = (deviation.trial for deviation in cause.deviations)
     similar = [trial for trial in trials if trial.schedule.requests == proof.schedule.requests and held_message(trial)]
-    earliest = min(similar, key=lambda trial: len(_before_hold(trial.messages_of(0))))
-    sent = _before_hold(earliest.messages_of(0))
+    earliest = min(similar, key=lambda trial: len(before_hold(trial.messages_of(0))))
+    sent = before_hold(earliest.messages_of(0))
     hold = earliest.schedule.hold
     earlier = [message for message in sent if hold and message.point.source == hold.source]  # not those of a worker
     competing = earliest.messages_of(1)
@@ -234,14 +233,10 @@ def _describe_fault(trial: FlowTrial) -> str:
     sentences = [f"{trial.schedule.fault_description}."]
     point = trial.schedule.hold
     if point and point.source != CLIENT:
-        earlier = _before_hold(trial.result.messages)
+        earlier = before_hold(trial.result.messages)
         writes = [message.point for message in earlier if message.writes and message.point.source == point.source]
         if writes:
             sentences.append(f"The previous write was {writes[-1].quoted}.")
     if trial.result.earlier_attempts:
         sentences.append("The client resent the request.")
     return " ".join(sentences)
-
-
-def _before_hold(messages: Sequence[TrialMessage]) -> list[TrialMessage]:
-    return list(takewhile(lambda message: not message.is_held, messages))

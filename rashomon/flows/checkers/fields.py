@@ -42,6 +42,17 @@ _REPEATED_ELEMENT = re.compile(r"</(?!t[dh]>)([\w:-]+)>(?=\s*<\1[\s>])")
 _MAX_DEPTH = 40
 
 
+def json_or_text(text: str) -> Any:
+    with suppress(ValueError, RecursionError):
+        return json.loads(text, parse_constant=str)
+    return text
+
+
+def embedded_json(value: Any) -> Any:
+    """Parse a text that is a JSON object or array, as databases often store them. Any other value is returned unchanged."""
+    return json_or_text(value) if isinstance(value, str) and value.startswith(("{", "[")) else value
+
+
 def own_data(body: Any, unique: str, prefix: str) -> Any:
     """Return a body with `{unique}` in place of its value, and without the elements and lines of earlier trials."""
     any_unique = re.compile(re.escape(prefix) + r"\d{0,5}", re.IGNORECASE)
@@ -52,9 +63,7 @@ def own_data(body: Any, unique: str, prefix: str) -> Any:
     def walk(value: Any, depth: int) -> Any:
         if depth > _MAX_DEPTH:
             return renamed(json.dumps(value))
-        if isinstance(value, str) and value.startswith(("{", "[")):  # databases often store JSON as text
-            with suppress(ValueError, RecursionError):
-                value = json.loads(value, parse_constant=str)
+        value = embedded_json(value)
         if isinstance(value, dict):
             children = {renamed(key): walk(child, depth + 1) for key, child in value.items()}
             return {key: child for key, child in children.items() if not is_foreign(key)}

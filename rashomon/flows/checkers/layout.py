@@ -253,7 +253,7 @@ def _are_phrases(samples: _Samples) -> bool:
     def texts(sample: _Sample) -> list[str]:
         return sorted(value for value in sample.now if isinstance(value, str))
 
-    distinct = {value for sample in chain(*samples) for value in sample.now if isinstance(value, str)}
+    distinct = set().union(*map(texts, chain(*samples)))
     phrases = [text for text in distinct if _PHRASE.search(text) and template_of(text) not in ("#", text)]
     if not phrases or not (varies(samples, texts) or any(map(_TIME.search, phrases))):
         return False

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
-from itertools import takewhile
 from typing import NamedTuple
 
-from rashomon.flows.checkers.causes import RaceCause, find_causes, held_message, need_separate_fixes
+from rashomon.flows.checkers.causes import RaceCause, before_hold, find_causes, held_message, need_separate_fixes
 from rashomon.flows.checkers.fields import name_of_field
 from rashomon.flows.checkers.harm import Harm, harm_of, harm_of_field
 from rashomon.flows.checkers.serial import Deviation, SerialModel
@@ -108,7 +107,7 @@ def _held_write(deviation: Deviation) -> str:
     """Return the held statement. A commit is named by the write before it."""
     if (held := held_message(deviation.trial)) is None:
         return ""
-    earlier = takewhile(lambda message: not message.is_held, deviation.trial.result.messages)
+    earlier = before_hold(deviation.trial.result.messages)
     writes = [message for message in earlier if message.writes and message.tables]
     message = writes[-1] if writes and not held.tables else held
     return message.point.text

@@ -37,6 +37,7 @@ class FieldRule(Enum):
     NOTHING = auto()
 
 
+EXACT_RULES = (FieldRule.VALUES, FieldRule.CHANGE)
 _MASKING_RULES = (FieldRule.AMOUNT, FieldRule.ROUGH, FieldRule.NULLS)
 
 
@@ -60,8 +61,8 @@ class Noise:
         self._varying = {path for path in paths if self._may_vary(path)}
         self.rules = {path: self._choose_rule(path) for path in paths if path in self._varying}
         """The rules of the fields that may vary. All others have the rule `VALUES`."""
-        self.counters = {path for path, rule in self.rules.items() if rule is FieldRule.CHANGE}
-        self._masked = [path for path, rule in self.rules.items() if rule in _MASKING_RULES]
+        self.counters = set(self._paths_with(FieldRule.CHANGE))
+        self._masked = self._paths_with(*_MASKING_RULES)
         self._times = set(filter(self._holds_times, self._masked))
         self._equalities = Equalities(list(paths), [self._varying_values(trial) for trial in self._trials])
 
@@ -70,7 +71,7 @@ class Noise:
         for first, *others in ([self._fields(trial) for trial in order] for order in self._orders):
             for other in others:
                 self._disputed.update(path for path in first | other if first.get(path) != other.get(path))
-        self._disputed -= {path for path, rule in self.rules.items() if rule in (FieldRule.VALUES, FieldRule.CHANGE)}
+        self._disputed -= set(self._paths_with(*EXACT_RULES))
 
     @property
     def depends_on_previous_trial(self) -> bool:
@@ -84,8 +85,7 @@ class Noise:
     @property
     def not_compared(self) -> list[str]:
         """The names of the fields, rows and equalities of which nothing is compared."""
-        dropped = [path for path, rule in self.rules.items() if rule is FieldRule.NOTHING]
-        return sorted(map(name_of_field, [*dropped, *self._disputed]))
+        return sorted(map(name_of_field, [*self._paths_with(FieldRule.NOTHING), *self._disputed]))
 
     @property
     def ignored(self) -> list[str]:
@@ -113,6 +113,9 @@ class Noise:
     def may_have_rule(self, path: FieldPath, rule: FieldRule) -> bool:
         """Return whether a field would be compared under `VALUES` or `CHANGE` if the serial trials agreed."""
         return path not in self._times and (rule is FieldRule.VALUES or self._may_be_counter(path))
+
+    def _paths_with(self, *rules: FieldRule) -> list[FieldPath]:
+        return [path for path, rule in self.rules.items() if rule in rules]
 
     def _values(self, path: FieldPath, trial: TrialSnapshot) -> list[FieldValue]:
         return self._read(trial).values.get(path, [])

@@ -43,7 +43,7 @@ def describe_left_out(coverage: RecordingCoverage) -> Iterator[str]:
 
 def accepted_findings(models: Sequence[SerialModel]) -> Counter[AcceptedFinding]:
     """Count the trials that each entry of `accept` applies to."""
-    deviations = (model.compare(trial) for model in models for trial in model.trials if trial.is_concurrent)
+    deviations = (model.compare(trial) for model in models for trial in model.concurrent_trials)
     return Counter(entry for deviation in deviations if deviation for entry in deviation.accepted_by)
 
 
@@ -56,7 +56,7 @@ def _describe_trials(models: Sequence[SerialModel]) -> Iterator[str]:
     subjects_by_note = defaultdict[tuple[str, str], Counter[str]](Counter)
     for model in models:
         bodies = _ResponseBodies(model)
-        for trial in (trial for trial in model.trials if trial.is_concurrent):
+        for trial in model.concurrent_trials:
             actions = sorted(model.plan.routes_of(trial.schedule.actions))
             subject = " with ".join(dict.fromkeys(actions)) if model.plan.recording else join_names(actions)
             if trial.schedule.fault:

@@ -7,7 +7,7 @@ from itertools import groupby
 from typing import Any
 
 from rashomon.flows.checkers.fields import LENGTH, UNIQUE, FieldPath, name_of_field, template_of
-from rashomon.flows.checkers.noise import FieldRule
+from rashomon.flows.checkers.noise import EXACT_RULES, FieldRule
 from rashomon.flows.checkers.refusals import DECLARED, describe_exchange, is_success, refusal_in
 from rashomon.flows.checkers.serial import REPETITIONS, SerialModel
 from rashomon.harness.history.flow_trials import FlowPlan, ObservedValue
@@ -17,7 +17,7 @@ from rashomon.harness.text import shorten
 
 def observers_without_data(model: SerialModel) -> Iterator[str]:
     """Describe the observers that fail in all serial trials, or in only some repetitions of one order."""
-    trials = model.trials_of(model.serial)
+    trials = model.serial_trials
     for name in trials[0].result.state if trials else ():
         responses = [seen for trial in trials for seen in trial.result.state[name].responses]
         if not responses:
@@ -68,7 +68,7 @@ def _is_redirect_with_state(responses: Sequence[ObservedValue]) -> bool:
 def blind_observers(model: SerialModel) -> Iterator[str]:
     """Describe the fields that showed the effects of the actions at first, and then never again."""
     for path, rule in model.noise.rules.items():
-        if rule in (FieldRule.VALUES, FieldRule.CHANGE) or _is_markup_of_moving_page(model, path):
+        if rule in EXACT_RULES or _is_markup_of_moving_page(model, path):
             continue
         may_accumulate = path[-1] == LENGTH or "*" not in path
         if _has_gone_blind(model, path, FieldRule.VALUES) or (
@@ -102,7 +102,7 @@ def _has_gone_blind(model: SerialModel, path: FieldPath, rule: FieldRule) -> boo
         return False  # each trial has its own array
     undisturbed = [trial for trial in model.trials if trial.schedule.kind in ("serial", "warm-up")]
     sees_effect = {trial.index: value_in(trial.index) != untouched[0] for trial in undisturbed}
-    if not any(sees_effect[trial.index] for trial in model.trials_of(model.serial)):
+    if not any(sees_effect[trial.index] for trial in model.serial_trials):
         return False  # a warm-up trial has created the field
     effective = {trial.schedule.actions for trial in undisturbed if sees_effect[trial.index]}
     history = [sees_effect[trial.index] for trial in undisturbed if trial.schedule.actions in effective]

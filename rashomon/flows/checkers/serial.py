@@ -137,9 +137,9 @@ class SerialModel:
             return {}
         responses = [*trial.result.responses, *trial.result.earlier_attempts]
         statuses = {response.status for response in responses if response.status and response.status >= 400}
-        serial = self.trials_of(self.serial)
+
         return {
-            (name,): without_failure_records(snapshot.data[name,], name, statuses, serial)
+            (name,): without_failure_records(snapshot.data[name,], name, statuses, self.serial_trials)
             for name in self.plan.databases
         }
 
@@ -240,7 +240,7 @@ class SerialModel:
     def _has_gap(self, path: FieldPath, trial: FlowTrial, serial: FlowTrial) -> bool:
         match self.state(trial).get(path), self.state(serial).get(path):
             case [int(step)], [int(usual)] if path in self.noise.counters and step > usual:
-                return hands_out_identifiers(path, self.noise, self.trials_of(self.serial), self.snapshots)
+                return hands_out_identifiers(path, self.noise, self.serial_trials, self.snapshots)
         return False
 
     def damage(self, deviation: Deviation) -> dict[str, FieldPath | None]:
@@ -260,6 +260,17 @@ class SerialModel:
     def differences(self, trial: FlowTrial, serial: FlowTrial) -> tuple[FieldPath, ...]:
         state = self.state(trial)
         return min((differing_fields(state, expected) for expected in self._expected_states(trial, serial)), key=len)
+
+    @property
+    def concurrent_trials(self) -> list[FlowTrial]:
+        return [trial for trial in self.trials if trial.is_concurrent]
+
+    @property
+    def serial_trials(self) -> list[FlowTrial]:
+        return self.trials_of(self.serial)
+
+    def trials_with(self, schedule: Schedule) -> list[FlowTrial]:
+        return [trial for trial in self.trials if trial.schedule == schedule]
 
     def trials_of(self, orders: Iterable[Order]) -> list[FlowTrial]:
         return [trial for order in orders for trial in self.serial.get(order, ())]
@@ -288,10 +299,10 @@ class SerialModel:
         if trial.result.earlier_attempts:  # the replay of an idempotent request may say "already done"
             return False
         signs = set(trial.result.responses[index].refusal_signs)
-        for serial in self.trials_of(orders_of(trial.schedule.requests)) if signs else ():
-            for response in serial.result.responses:
-                signs.difference_update(response.refusal_signs)
-        return bool(signs)
+        serial = self.trials_of(orders_of(trial.schedule.requests)) if signs else ()
+        return bool(
+            signs.difference(*(response.refusal_signs for usual in serial for response in usual.result.responses))
+        )
 
     def _usual_responses(self, trial: FlowTrial) -> set[ResponseKind]:
         return {kind for serial in self.trials_of(orders_of(trial.schedule.requests)) for kind in self.kinds.of(serial)}

@@ -71,11 +71,9 @@ def _rows_of_allowed_states(model: SerialModel, deviation: Deviation) -> list[Ta
     """Return the rows of an interrupted request, with the values of each allowed state."""
     trial = deviation.trial
     serials = {"once" if order else "not at all": model.serial[order][-1] for order in model.allowed_orders(trial)}
-    others = (
-        deviation._replace(closest=serial, fields=model.differences(trial, serial)) for serial in serials.values()
-    )
     paths = list(worst_fields(model, deviation))
-    for other in others:
+    for serial in serials.values():
+        other = deviation._replace(closest=serial, fields=model.differences(trial, serial))
         paths += worst_fields(model, other)[:_MAX_LISTED]
     fields = list(dict.fromkeys(paths))
     earlier = [str(attempt.status or "none") for attempt in trial.result.earlier_attempts[:_MAX_LISTED]]
@@ -139,15 +137,9 @@ def _column_of(path: FieldPath) -> str:
 
 def _statuses(model: SerialModel, trial: FlowTrial, actions: Sequence[str], shows_targets: bool = True) -> str:
     """List the statuses of a trial's responses, in the order of `actions`."""
-    statuses_by_action: dict[str, list[str]] = {}
-    for kind in model.kinds.of(trial):
-        shown = kind if shows_targets else kind._replace(location="")
-        statuses_by_action.setdefault(kind.action, []).append(str(shown))
-    statuses = []
-    for action in actions:
-        remaining = statuses_by_action.get(action)
-        statuses.append(remaining.pop(0) if remaining else "not sent")
-    return ", ".join(statuses)
+    kinds = (kind if shows_targets else kind._replace(location="") for kind in model.kinds.of(trial))
+    remaining = grouped(kinds, lambda kind: kind.action)
+    return ", ".join(str(remaining[action].pop(0)) if remaining[action] else "not sent" for action in actions)
 
 
 def _format_values(model: SerialModel, path: FieldPath, values_by_trial: Sequence[list[Any] | None]) -> list[str]:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-import json
 from collections import defaultdict
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from rashomon.flows.checkers.fields import json_or_text
 from rashomon.flows.database.client import SqlClient
 from rashomon.flows.database.journal import ObservedTable, Row
 from rashomon.flows.database.table_copies import CASCADING_RULES, ForeignKey
@@ -73,8 +72,7 @@ class MysqlColumn(NamedTuple):
     def parse(self, value: Any) -> Any:
         is_json = self.data_type == "json" or (self.data_type, self.collation) == ("longtext", "utf8mb4_bin")  # MariaDB
         if (is_json or self.data_type in _FRACTIONS) and isinstance(value, str):
-            with suppress(ValueError, RecursionError):
-                return json.loads(value, parse_constant=str)
+            return json_or_text(value)
         return value
 
 

@@ -80,10 +80,7 @@ def _cancel_equal_versions(rows: Sequence[_ChangedRow]) -> None:
 
     Such a version was deleted and inserted again, or a trigger of the application changed it before the journal recorded it.
     """
-    rows_by_first = defaultdict[str, list[_ChangedRow]](list)
-    for row in rows:
-        if row.first is not None:
-            rows_by_first[_text(row.first)].append(row)
+    rows_by_first = grouped((row for row in rows if row.first is not None), lambda row: _text(row.first))
     for row in rows:
         while later := _pop_continuation(rows_by_first[_text(row.last)], row):
             row.last = later.last

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 from rashomon.faults.cluster import ClusterError
@@ -17,6 +17,7 @@ from rashomon.flows.database.value_changes import TrialPeriod
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.hosts.docker.compose_project import outside_data_path
 from rashomon.harness.history.flow_trials import FlowTrial, ObservedValue
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.hashed_secrets import redact_rows
@@ -101,7 +102,8 @@ class DatabaseObservers:
             return []
         notes = [] if flow.observe else list(self._problems_of_defaults.values())
         for service in sorted(services & self._journals.keys()):
-            for reason, tables in _tables_by_reason(self._journals[service].unobserved).items():
+            reason_by_table = self._journals[service].unobserved
+            for reason, tables in grouped(sorted(reason_by_table), reason_by_table.get).items():
                 notes.append(f"{join_names(tables)} in {service} could not be observed ({reason})")
             if late := sorted(self._late_tables[service]):
                 notes.append(f"{list_names(late)} in {service} appeared during a trial, which did not observe them")
@@ -154,10 +156,3 @@ def _install(journal: RowJournal) -> None:
     journal.install()
     if journal.unobserved and not journal.observed:
         raise SqlError(f"no trigger could be created: {next(iter(journal.unobserved.values()))}")
-
-
-def _tables_by_reason(reasons_by_table: Mapping[str, str]) -> dict[str, list[str]]:
-    tables = defaultdict(list)
-    for table, reason in sorted(reasons_by_table.items()):
-        tables[reason].append(table)
-    return tables

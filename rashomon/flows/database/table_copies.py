@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import json
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from rashomon.flows.database.journal import ObservedTable, Row, RowChange
+from rashomon.harness.history.operations import grouped
 
 CASCADING_RULES = ("CASCADE", "SET NULL")
 
@@ -35,14 +36,11 @@ class ForeignKey(NamedTuple):
 class TableCopies:
     """The rows of tables as JSON, with an index for each cascading foreign key."""
 
-    def __init__(self, foreign_keys: Iterable[ForeignKey] = ()) -> None:
+    def __init__(self, foreign_keys: Sequence[ForeignKey] = ()) -> None:
         self._rows_by_table = defaultdict[str, Counter[str]](Counter)
         self._children = defaultdict[tuple[ForeignKey, str], Counter[str]](Counter)
-        self._keys_by_child = defaultdict[str, list[ForeignKey]](list)
-        self._keys_by_parent = defaultdict[str, list[ForeignKey]](list)
-        for key in foreign_keys:
-            self._keys_by_child[key.child.name].append(key)
-            self._keys_by_parent[key.parent].append(key)
+        self._keys_by_child = grouped(foreign_keys, lambda key: key.child.name)
+        self._keys_by_parent = grouped(foreign_keys, lambda key: key.parent)
 
     def rows_of(self, table: ObservedTable) -> Counter[str]:
         return self._rows_by_table[table.name].copy()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import math
 from collections.abc import Collection
 from contextlib import suppress
@@ -10,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from rashomon.flows.checkers.amounts import as_number
-from rashomon.flows.checkers.fields import LENGTH, template_of
+from rashomon.flows.checkers.fields import LENGTH, embedded_json, template_of
 from rashomon.flows.checkers.times import unix_seconds
 from rashomon.flows.database.journal import ObservedTable, Row
 from rashomon.harness.history.flow_values import CHANGE
@@ -44,7 +43,7 @@ def changes_of_row(table: ObservedTable, old: Row, new: Row, new_ids: Collection
     """Return the change of each amount, time and collection. Keys, references and the current time have none."""
 
     def change_of(before: Any, after: Any) -> Any:
-        match _parsed(before), _parsed(after):
+        match embedded_json(before), embedded_json(after):
             case dict(earlier), dict(later):
                 parts = {key: change_of(earlier[key], later[key]) for key in later if key in earlier}
                 parts[LENGTH] = len(later) - len(earlier)
@@ -71,7 +70,7 @@ def replaced_values(old: Row, new: Row) -> Row:
 
 
 def _is_generated(value: Any) -> bool:
-    if not isinstance(_parsed(value), str) or unix_seconds(value) is not None:
+    if not isinstance(embedded_json(value), str) or unix_seconds(value) is not None:
         return False
     return len(value) >= _MIN_GENERATED_LENGTH or template_of(value) != value
 
@@ -89,10 +88,3 @@ def _difference(before: Any, after: Any) -> float | None:
         magnitude = math.ceil(math.log10(max(abs(earlier), abs(later))))
         return round(difference, _SIGNIFICANT_DIGITS - magnitude)
     return difference
-
-
-def _parsed(value: Any) -> Any:
-    if isinstance(value, str) and value.startswith(("{", "[")):
-        with suppress(ValueError, RecursionError):
-            return json.loads(value, parse_constant=str)
-    return value

@@ -8,6 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
@@ -86,19 +87,15 @@ def _version_of(path: Path) -> _HarVersion:
 def _read(files: tuple[_HarVersion, ...], port: int, origins: tuple[str, ...]) -> Recording:
     left_out: defaultdict[str, list[str]] = defaultdict(list)
     entries_by_path = {file.path: read_entries(file.path) for file in files}
-    if all(entry.is_websocket for entries in entries_by_path.values() for entry in entries):
+    all_entries = list(chain(*entries_by_path.values()))
+    if all(entry.is_websocket for entry in all_entries):
         raise BadInput(
             f"{files[0].path}: has no HTTP requests, apart from any for assets: start recording before you use the application"
         )
     secrets = {
-        secret
-        for entries in entries_by_path.values()
-        for entry in entries
-        for secret in request_secrets(entry.request) | response_secrets(entry.response)
+        secret for entry in all_entries for secret in request_secrets(entry.request) | response_secrets(entry.response)
     }
-    recorded = {
-        _origin_of(entry) for entries in entries_by_path.values() for entry in entries if not entry.is_websocket
-    }
+    recorded = {_origin_of(entry) for entry in all_entries if not entry.is_websocket}
     stated = {_find_origin(name, recorded) for name in origins}
     timeline: list[tuple[HarEntry, UserTracker]] = []
     for path, entries in entries_by_path.items():
@@ -143,9 +140,9 @@ def _read(files: tuple[_HarVersion, ...], port: int, origins: tuple[str, ...]) -
                 follows_logout=user.follows_logout,
             )
         )
-    bodies = [entry.response.text or "" for entries in entries_by_path.values() for entry in entries]
+    bodies = [entry.response.text or "" for entry in all_entries]
     secrets |= unnamed_passwords((request.request for request in requests), bodies)
-    short = short_passwords(entry.request for entries in entries_by_path.values() for entry in entries)
+    short = short_passwords(entry.request for entry in all_entries)
     return Recording(requests, {reason: _names(routes) for reason, routes in left_out.items()}, secrets, short)
 
 

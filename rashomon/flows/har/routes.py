@@ -25,17 +25,17 @@ _GRAPHQL_OPERATION = re.compile(r"\s*(?:(?:query|mutation)\s+(\w+)|(?:(?:query|m
 
 def route_of(request: LiteralRequest, secrets: Container[str] = (), shows_host: bool = False) -> str:
     """Return a name such as `POST /orders/{id}/pay`, `POST /index.php?action=save` or `POST /graphql addItem`."""
-    is_form = parse_json(request.body.decode(errors="replace")) is None
+    body = parse_json(request.body.decode(errors="replace"))
     parameters = {
         field.name: f"{field.name}={mask_path(field.value, secrets)}"
         for field in request_fields(request)
         if _DISPATCHING_NAME.fullmatch(field.name) and re.fullmatch(r"[\w./-]+", field.value)
-        if field.place == "query" or (field.place == "body" and is_form)
+        if field.place == "query" or (field.place == "body" and body is None)
     }
     target = (request.headers["host"] if shows_host else "") + mask_path(request.path.partition("?")[0], secrets)
     if parameters:
         target += "?" + "&".join(sorted(parameters.values()))
-    operations = ",".join(dict.fromkeys(mask_path(name, secrets) for name in _operations(request)))
+    operations = ",".join(dict.fromkeys(mask_path(name, secrets) for name in _operations(body)))
     return printable(f"{request.method} {target} {operations}".rstrip())
 
 
@@ -67,10 +67,9 @@ def mask_tokens(path: str, secrets: Container[str]) -> str:
     return "/".join(map(mask, path.split("/")))
 
 
-def _operations(request: LiteralRequest) -> Iterator[str]:
-    """Yield the names of the GraphQL operations or JSON-RPC methods in a request."""
-    document = parse_json(request.body.decode(errors="replace"))
-    for call in to_list(document):
+def _operations(body: object) -> Iterator[str]:
+    """Yield the names of the GraphQL operations or JSON-RPC methods in the parsed body of a request."""
+    for call in to_list(body):
         match call:
             case {"operationName": str(name)} | {"jsonrpc": _, "method": str(name)} if name:
                 yield name

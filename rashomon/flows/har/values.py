@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Mapping, Sequence
+from operator import attrgetter
 from typing import Any
 from urllib.parse import quote, unquote
 
@@ -36,6 +37,7 @@ from rashomon.flows.har.names import (
 )
 from rashomon.flows.har.secrets import is_token_name
 from rashomon.harness.history.flow_trials import READING_METHODS
+from rashomon.harness.history.operations import grouped
 
 _LARGE_ID_DIGITS = 8
 """An ID with this many digits is random, or comes from a sequence that the search has moved."""
@@ -43,6 +45,9 @@ _WORD = re.compile(r"[\w%+/.:~|$-]+=*", re.ASCII)
 _UUID = r"[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}"
 _PARTS = (_WORD, re.compile(r"[\w-]+", re.ASCII), re.compile(rf"{_UUID}|[A-Za-z\d]+"))
 """Split a text into ever smaller parts, each of which may be a token."""
+
+
+_FieldsByContext = defaultdict[Hashable, list[HttpField]]
 
 
 class ValueMap:
@@ -175,8 +180,8 @@ class ResponseMatcher:
                 self._values.add_token(old, new)
 
     def _match_url(self, old: str, new: str, is_result: bool) -> None:
-        live_by_name = _grouped(((field.place, field.name), field) for field in url_fields(new))
-        for name, fields in _grouped(((field.place, field.name), field) for field in url_fields(old)).items():
+        old_by_name, live_by_name = (grouped(url_fields(url), attrgetter("place", "name")) for url in (old, new))
+        for name, fields in old_by_name.items():
             if len(fields) == len(live_by_name[name]):
                 for field, live in zip(fields, live_by_name[name], strict=True):
                     if field.owner and (field.owner == live.owner or field.place == "query"):
@@ -211,8 +216,11 @@ class ResponseMatcher:
         old_keys = {index: keys(element, True) for index, element in enumerate(old)}
         new_keys = {index: keys(element, False) for index, element in enumerate(new)}
         for criterion in range(3):
-            new_by_key = _grouped((key[criterion], index) for index, key in new_keys.items())
-            for key, indexes in _grouped((key[criterion], index) for index, key in old_keys.items()).items():
+            old_by_key, new_by_key = (
+                grouped(remaining, {index: key[criterion] for index, key in remaining.items()}.get)
+                for remaining in (old_keys, new_keys)
+            )
+            for key, indexes in old_by_key.items():
                 if len(indexes) == len(new_by_key[key]):
                     for old_index, new_index in zip(indexes, new_by_key[key], strict=True):
                         del old_keys[old_index], new_keys[new_index]
@@ -220,9 +228,7 @@ class ResponseMatcher:
 
     def _match_text(self, old: str, new: str) -> None:
         """Pair the inputs that have the same name, and the changed words that follow the same words."""
-        old_inputs, new_inputs = (
-            [(field.name, field) for field in input_fields(page, self._owner)] for page in (old, new)
-        )
+        old_inputs, new_inputs = (grouped(input_fields(page, self._owner), attrgetter("name")) for page in (old, new))
         self._match_groups(old_inputs, new_inputs)
         old_words, new_words = (_WORD.findall(unescape(text)) for text in (old, new))
         common = {word for word in set(old_words) & set(new_words) if not is_number(word)}
@@ -234,12 +240,9 @@ class ResponseMatcher:
         segments = {segment for segment in old_segments & new_segments if len(segment) > 2 and not is_number(segment)}
         self._match_groups(_changed_words(old_words, common, segments), _changed_words(new_words, common, segments))
 
-    def _match_groups(
-        self, old: Iterable[tuple[Hashable, HttpField]], new: Iterable[tuple[Hashable, HttpField]]
-    ) -> None:
-        live_by_context = _grouped((context, field.value) for context, field in new)
-        for context, fields in _grouped(old).items():
-            live = live_by_context[context]
+    def _match_groups(self, old: _FieldsByContext, new: _FieldsByContext) -> None:
+        for context, fields in old.items():
+            live = [field.value for field in new[context]]
             if is_token_name(fields[0].name) or VERSION_NAME.search(fields[0].name):
                 pairs = list(zip(fields, live, strict=False))
             else:
@@ -254,25 +257,18 @@ class ResponseMatcher:
                 self._match_value(field, value)
 
 
-def _changed_words(words: list[str], common: set[str], segments: set[str]) -> Iterable[tuple[Hashable, HttpField]]:
-    """Yield each word that is not `common`, with its context: the two previous words, and a link's unchanged `segments`."""
+def _changed_words(words: list[str], common: set[str], segments: set[str]) -> _FieldsByContext:
+    """Group the words that are not `common` by their context: the two previous words, and a link's unchanged `segments`."""
     words = ["", "", *(word for word in words if word != ":")]
+    changed = _FieldsByContext(list)
     for index, word in enumerate(words):
         if word and word not in common:
             link, name = words[index - 2 : index]
             context = tuple(tuple(part for part in text.split("/") if part in segments) for text in (link, name, word))
             value = word if _is_url(word) else unquote(word)
-            yield (
-                context,
-                HttpField(name.rstrip("=:") if name in common else "", value, owner_of(link) if "/" in link else ""),
-            )
-
-
-def _grouped(pairs: Iterable[tuple[Hashable, Any]]) -> defaultdict[Hashable, list[Any]]:
-    groups = defaultdict(list)
-    for key, value in pairs:
-        groups[key].append(value)
-    return groups
+            owner = owner_of(link) if "/" in link else ""
+            changed[context].append(HttpField(name.rstrip("=:") if name in common else "", value, owner))
+    return changed
 
 
 def _is_url(text: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
+from itertools import filterfalse
 
 from rashomon.flows.checkers.refusals import is_success
 from rashomon.flows.har.exchanges import RecordedRequest
@@ -26,6 +27,7 @@ class CoverageLedger:
         self._skip = skip
         self._requests = list(stages.replay.requests.values())
         self.writing = [request for request in self._requests if request.kinds or not request.is_reading]
+        self._unskipped = list(filterfalse(self._is_skipped, self._requests))
         self.tested: set[RecordedRequest] = set()
         self.left_out_pairs = defaultdict[str, list[str]](list)
 
@@ -36,7 +38,7 @@ class CoverageLedger:
     def problems_of_replay(self) -> Iterator[str]:
         needed = [request for request in self.writing if not self._is_skipped(request)]
         if failed := [request for request in needed if request.divergence]:
-            first = next(request for request in self._requests if request.divergence and not self._is_skipped(request))
+            first = next(request for request in self._unskipped if request.divergence)
             _, separator, cause = first.divergence.partition(": ")
             later = failed[0].divergence.removesuffix(separator + cause)
             also = "" if first is failed[0] else f"; then {failed[0].recorded.name} {later}"
@@ -45,9 +47,8 @@ class CoverageLedger:
                 f"is request {first.recorded.number}, {first.recorded.name}, which {first.divergence}{also}"
             )
         yield from self._problems_of_outside_hosts()
-        for request in self._requests:
-            if not self._is_skipped(request):
-                yield from self._problems_of_tables(request)
+        for request in self._unskipped:
+            yield from self._problems_of_tables(request)
         unrestored = self._stages.replay.checkpoints.unrestored
         for request in needed:
             for store in sorted(unrestored.keys() & set(map(name_of, request.written_services))):
@@ -78,8 +79,8 @@ class CoverageLedger:
     def _problems_of_outside_hosts(self) -> Iterator[str]:
         replay = self._stages.replay
         unrestored = "which is outside the project, and neither restored nor observed"
-        for request in self._requests:
-            if request.outside_hosts and not self._is_skipped(request):
+        for request in self._unskipped:
+            if request.outside_hosts:
                 yield f"{request.recorded.name} uses {min(request.outside_hosts)}, {unrestored}: {WRITE_FLOWS}"
         explained = {address for request in self._requests for address in request.outside_hosts}
         for address in sorted(replay.outside_hosts_since(replay.began_ns) - explained):

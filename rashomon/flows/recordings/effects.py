@@ -5,7 +5,6 @@ Login sessions, the times of a user's last activity, and unpredictable late writ
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -82,9 +81,6 @@ class EffectFilter:
         """Further such times, which the application first renewed after the replay."""
         self._late: set[ChangeKind] = set()
         self._prompt: set[ChangeKind] = set()
-        self._late_tables: set[str] = set()
-        self._late_columns_by_table = defaultdict[str, set[str]](set)
-        """The columns that are only written late, including `INSERTED` and `DELETED`."""
 
     def add_sessions(self, changes: Changes, is_new_cookie: Callable[[str], bool], is_login: bool) -> None:
         """Recognize the tables in which a new cookie is the key of a new row, or any value of a row that a login inserts.
@@ -102,27 +98,20 @@ class EffectFilter:
 
     def add_late(self, changes: Changes) -> None:
         self._late |= kinds_of(changes)
-        self._choose_hidden()
 
     def add_prompt(self, changes: Changes, tables: Collection[str]) -> None:
         """Note the changes to the tables that a request has written before its response. Such changes always count."""
         self._prompt |= {kind for kind in kinds_of(changes) if unqualified(kind.table) in tables or not any(tables)}
-        self._choose_hidden()
 
-    def _choose_hidden(self) -> None:
-        self._late_tables = {kind.table for kind in self._late if kind.column in (INSERTED, DELETED)}
-        self._late_tables -= {kind.table for kind in self._prompt}
-        self._late_columns_by_table.clear()
-        for kind in self._late - self._prompt:
-            self._late_columns_by_table[kind.table].add(kind.column)
+    def _late_tables(self) -> set[str]:
+        """Return the tables that gain or lose rows late, and that are never written promptly."""
+        tables = {kind.table for kind in self._late if kind.column in (INSERTED, DELETED)}
+        return tables - {kind.table for kind in self._prompt}
 
     def hides_late_writes(self, table: str) -> bool:
         """Return whether a table has late changes, and none of them counts."""
         late = [kind for kind in self._late if unqualified(kind.table) == unqualified(table)]
-        return bool(late) and all(
-            kind.table in self._late_tables or kind.column in self._late_columns_by_table.get(kind.table, ())
-            for kind in late
-        )
+        return bool(late) and self._prompt.isdisjoint(late)
 
     def apply(self, changes: Changes) -> Changes:
         return {service: list(self._kept(service, rows)) for service, rows in changes.items()}
@@ -141,25 +130,24 @@ class EffectFilter:
             yield f"ignored as logs or counters of all requests: {join_names(sorted(self.request_logs))}"
         if columns := sorted({f"{kind.table}.{kind.column}" for kind in self.activity | self._renewed}):
             yield f"ignored as the time of the last activity: {join_names(columns)}"
-        late = set(self._late_tables)
-        for table in self._late_columns_by_table.keys() - self._late_tables:
-            late |= {f"{table}.{column.strip('()')}" for column in self._late_columns_by_table[table]}
-        if late:
+        tables = self._late_tables()
+        kinds = self._late - self._prompt
+        if late := {table if table in tables else f"{table}.{column.strip('()')}" for _, table, column in kinds}:
             yield (
                 f"ignored, because the application writes them long after its responses: {join_names(sorted(late))} "
                 "(set `quiet_seconds` to wait for them)"
             )
 
     def _kept(self, service: str, changes: Sequence[RowChange]) -> Iterator[RowChange]:
-        hidden_tables = self._session_tables | self._late_tables | self.request_logs
+        hidden_tables = self._session_tables | self._late_tables() | self.request_logs
+        hidden_kinds = self.activity | (self._late - self._prompt)
         for change in changes:
             table = change.table.name
             if table in hidden_tables or self._is_ignored(service, table):
                 continue
             row = change.new or change.old or {}
             ignored = {column for column in row if self._is_ignored(service, table, "updated", "*", column)}
-            hidden = ignored | self._late_columns_by_table.get(table, set())
-            hidden |= {kind.column for kind in self.activity if kind.table == table}
+            hidden = ignored | {kind.column for kind in hidden_kinds if kind.table == table}
             if columns_of(change) - hidden:
                 hidden -= set(change.table.key)
                 yield change._replace(old=_without(change.old, hidden), new=_without(change.new, hidden))

@@ -20,15 +20,15 @@ class PairFinder(RaceFinder):
 
     def _search(self) -> Iterator[None]:
         examiner = self._examiner
-        actions = self._model.plan.actions
+
         has_work = not all(isinstance(period, FixedQuietPeriod) for period in examiner.runner.quiet_by_action.values())
         if has_work:  # the replay has warmed the application up, but the runner has to learn the workers
             examiner.warm_up()
-        if len(actions) > 1 or not has_work:
+        if len(examiner.single_orders) > 1 or not has_work:
             self._untested = list(self._model.plan.pairs)
-        examiner.learn([(), *(examiner.requests_for([action]) for action in actions)], times=1)
+        examiner.learn([(), *examiner.single_orders], times=1)
         yield from self._try_likely_holds()
-        if not any(trial.is_concurrent and len(trial.schedule.requests) > 1 for trial in self._model.trials):
+        if not any(len(trial.schedule.requests) > 1 for trial in self._model.concurrent_trials):
             for schedule in [*self._possible[:1], *self._at_once] or self._unlikely[:1]:
                 examiner.try_schedule(schedule)
         self._unlikely.clear()

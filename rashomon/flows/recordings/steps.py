@@ -27,7 +27,7 @@ from rashomon.flows.recordings.sending import (
     send_literal,
 )
 from rashomon.flows.recordings.stages import PairPlacement, StageFinder
-from rashomon.flows.steps import DataRenewed, StepFailed, TrialSteps
+from rashomon.flows.steps import DataRenewed, StepFailed, TrialSteps, failing_step_on
 from rashomon.harness.history.flow_trials import (
     PAGE_BODY,
     ActionResponse,
@@ -55,10 +55,8 @@ class CheckpointSteps(TrialSteps):
         self._sent: list[_SentRequest] = []
 
     def set_up(self) -> None:
-        try:
+        with failing_step_on(RestoreError):
             self._replay.checkpoints.restore(self._stages.stage_of(self._placement).checkpoint)
-        except RestoreError as error:
-            raise StepFailed(str(error)) from None
 
     def act(
         self, request: PlannedRequest, barrier: threading.Barrier | None = None, request_id: RequestId | None = None
@@ -77,10 +75,9 @@ class CheckpointSteps(TrialSteps):
         return ActionResponse(response.status, self._body_of(response), began, ended, location, recorded.route, signs)
 
     def observe(self) -> dict[str, ObservedValue]:
-        try:
+        with failing_step_on(RestoreError):
             changes = self._replay.changes(self.began)
-        except RestoreError as error:
-            raise StepFailed(str(error)) from None
+
         period = TrialPeriod(self.began, time.time())
         return {
             service: ObservedValue(None, redact_rows(net_change(rows, (), period)), unix_time=period.ended)
@@ -88,7 +85,7 @@ class CheckpointSteps(TrialSteps):
         }
 
     def finish(self, trial: FlowTrial, is_damaged: Callable[[], object]) -> None:
-        try:
+        with failing_step_on(RestoreError):
             has_redirect = any(response.location for response in trial.result.responses)
             if len(self._sent) > 1 and self._has_disguised_refusal():
                 self._add_refusals(trial, are_certain=True)
@@ -96,8 +93,6 @@ class CheckpointSteps(TrialSteps):
                 self._add_refusals(trial, are_certain=False)
             if not trial.schedule.fault:
                 self._check_logins(trial.schedule)
-        except RestoreError as error:
-            raise StepFailed(str(error)) from None
 
     def _has_disguised_refusal(self) -> bool:
         """Return whether the second user came too late in the recording, but got the status of a success.
