@@ -94,28 +94,26 @@ a thread.
 """
 
 
-class ClockSetting(BaseModel):
-    """The body of `POST /control/clock`."""
-
+class _ControlBody(BaseModel):
     model_config = ConfigDict(extra="forbid", allow_inf_nan=False)
+
+
+class ClockSetting(_ControlBody):
+    """The body of `POST /control/clock`."""
 
     offset_seconds: float = 0.0
     rate: float = Field(default=1.0, gt=0, le=1000)
 
 
-class PingRequest(BaseModel):
+class PingRequest(_ControlBody):
     """The body of `POST /control/ping`."""
-
-    model_config = ConfigDict(extra="forbid", allow_inf_nan=False)
 
     peer: str
     timeout_seconds: float = Field(gt=0, le=10)
 
 
-class MembershipRequest(BaseModel):
+class MembershipRequest(_ControlBody):
     """The body of `POST /control/members`."""
-
-    model_config = ConfigDict(extra="forbid", allow_inf_nan=False)
 
     f: Literal["join", "leave"]
     replica: ReplicaName
@@ -264,11 +262,15 @@ def _check_token(replica: Replica) -> None:
         raise RequestRejected(403, f"{request.path} requires the cluster's token in the header {TOKEN_HEADER}")
 
 
+def _provisioned_parts(replica: Replica) -> RunningParts:
+    if (running := replica.running) is None:
+        raise RequestRejected(503, f"{replica.id} is not provisioned")
+    return running
+
+
 def _running_parts(replica: Replica, body: dict[str, Any]) -> RunningParts:
     """Return the parts that serve the run which a request names. Raises `RequestRejected` if there are none."""
-    running = replica.running
-    if running is None:
-        raise RequestRejected(503, f"{replica.id} is not provisioned")
+    running = _provisioned_parts(replica)
     if _field(body, "run", str) != running.provision.run:
         raise RequestRejected(409, f"{replica.id} serves another run")
     return running
@@ -295,9 +297,7 @@ def _perform(replica: Replica, body: dict[str, Any]) -> bytes:
 
 def _change_members(replica: Replica, change: MembershipRequest) -> bytes:
     """Ask the protocol to add or remove a replica. Returns the encoded outcome."""
-    running = replica.running
-    if running is None:
-        raise RequestRejected(503, f"{replica.id} is not provisioned")
+    running = _provisioned_parts(replica)
     if not running.runtime.protocol.changes_members:
         raise RequestRejected(400, f"the members of {running.provision.protocol} can't change")
     if change.replica not in running.provision.replicas:

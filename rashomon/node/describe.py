@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import json
 import string
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 MessageTemplates = Mapping[str, str | Sequence[str]]
@@ -74,7 +74,7 @@ def _json_value(value: Any) -> str:
         return f"members are {' '.join(value[2])}"
     if len(value) == 2 and isinstance(value[0], int) and isinstance(value[1], list | dict):
         return _shorten(f"{value[0]}: {_json_value(value[1])}")
-    return _shorten("; ".join(map(_json_value, value)) or "nothing")
+    return _join(map(_json_value, value), "; ")
 
 
 def _pair(value: Any) -> str:
@@ -88,7 +88,7 @@ def _request(value: Any) -> str:
 
 
 def _slots(value: Any) -> str:
-    return _shorten("; ".join(map(_slot, value)) or "nothing")
+    return _join(map(_slot, value), "; ")
 
 
 def _slot(value: Any) -> str:
@@ -113,7 +113,7 @@ def _entry(value: Any) -> str:
 
 
 def _entries(value: Any) -> str:
-    return _shorten("; ".join(map(_entry, value)) or "nothing")
+    return _join(map(_entry, value), "; ")
 
 
 def _effect(value: Any) -> str:
@@ -124,7 +124,7 @@ def _effect(value: Any) -> str:
 
 
 def _updates(value: Any) -> str:
-    return _shorten("; ".join(map(_update, value)) or "nothing")
+    return _join(map(_update, value), "; ")
 
 
 def _update(value: Any) -> str:
@@ -152,7 +152,7 @@ def _update(value: Any) -> str:
 def _steps(value: Any) -> str:
     """Format the steps of a transaction: `[["r", "x", null], ["append", "y", 5]]` becomes `r x, append y 5`."""
     parts = [f"{f} {key}" if written is None else f"{f} {key} {_json_value(written)}" for f, key, written in value]
-    return _shorten(", ".join(parts) or "nothing")
+    return _join(parts)
 
 
 def _modes(value: Any) -> str:
@@ -161,7 +161,7 @@ def _modes(value: Any) -> str:
         f"{key} to {held[0]} ({_json_value(held[2])})" if isinstance(held, list) else f"{key} to {held}"
         for key, held in dict(value).items()
     ]
-    return _shorten(", ".join(parts) or "nothing")
+    return _join(parts)
 
 
 def _released_items(value: Any) -> str:
@@ -178,7 +178,7 @@ def _versions(value: Any) -> str:
         f"{key} version {item[0]} ({_json_value(item[1])})" if isinstance(item, list) else f"{key} version {item}"
         for key, item in dict(value).items()
     ]
-    return _shorten(", ".join(parts) or "nothing")
+    return _join(parts)
 
 
 def _view(value: Any) -> str:
@@ -246,6 +246,10 @@ class _Formatter(string.Formatter):
 
 
 _FORMATTER = _Formatter()
+
+
+def _join(parts: Iterable[str], separator: str = ", ") -> str:
+    return _shorten(separator.join(parts) or "nothing")
 
 
 def _shorten(text: str) -> str:

@@ -465,6 +465,14 @@ class Protocol(ABC):
         """
         return None
 
+    def _send_all(self, message: Message) -> None:
+        for peer in self.io.peers:
+            self.io.send(peer, message)
+
+    def _reply_from_machine(self, request: Request) -> None:
+        """Reply with the operation's result in the current state of `self.machine`, without applying its effect."""
+        self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+
 
 def _join(names: Iterable[str]) -> str:
     quoted = [repr(name) for name in sorted(names)]

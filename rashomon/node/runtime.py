@@ -31,6 +31,7 @@ from rashomon.node.journal import Journal, JournalFailed, encode
 from rashomon.node.links import LinkCounters
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.protocol import (
+    ADMINISTRATOR,
     SERVER,
     Io,
     Message,
@@ -64,8 +65,6 @@ FIRST_STATUS_SECONDS = 5.0
 IDLE_SECONDS = 60.0
 """The maximum time that the event loop waits for an event."""
 
-ADMINISTRATOR = "administrator"
-"""The client name in membership change requests."""
 
 log = logging.getLogger(__name__)
 

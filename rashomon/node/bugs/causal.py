@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rashomon.node.bugs import Bug
 from rashomon.node.protocol import replica_number
-from rashomon.node.protocols.causal import Causal, Update
+from rashomon.node.protocols.causal import Causal, Update, Vector, Version
 
 
 class IgnoresCauses(Bug, Causal):
@@ -24,7 +24,7 @@ class ForgetsWhatWasRead(Bug, Causal):
     rule = "A write causally depends on everything that the client read before it."
     shows_under = ("partition", "latency")
 
-    def _dependencies(self) -> dict[str, int]:
+    def _dependencies(self) -> Vector:
         return {**dict.fromkeys(self.vector, 0), self.io.id: self.vector[self.io.id]}
 
 
@@ -40,9 +40,8 @@ class SkipsUpdates(Bug, Causal):
 class LastToArriveWins(Bug, Causal):
     mistake = "When two writes to a key conflict, a replica keeps the write that arrives last."
     rule = "All replicas must resolve concurrent writes in the same way, by comparing their versions."
-    shows_under = ()
 
-    def _wins(self, version: tuple[int, int], held: tuple[int, int]) -> bool:
+    def _wins(self, version: Version, held: Version) -> bool:
         return True
 
 
@@ -52,7 +51,6 @@ class CountsOnlyItsOwn(Bug, Causal):
         "A write must have a higher version than every write that it depends on. Otherwise it loses to the value "
         "that it should replace."
     )
-    shows_under = ()
 
-    def _new_version(self, key: str) -> tuple[int, int]:
+    def _new_version(self, key: str) -> Version:
         return self.vector[self.io.id] + 1, replica_number(self.io.id)

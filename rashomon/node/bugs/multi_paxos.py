@@ -6,8 +6,15 @@ from collections.abc import Iterable
 
 from rashomon.node.bugs import Bug
 from rashomon.node.machine import Machine
-from rashomon.node.protocol import Io, Message, Outcome, Request
-from rashomon.node.protocols.multi_paxos import AcceptedDecree, Ballot, Decree, MultiPaxos, MultiPaxosOptions
+from rashomon.node.protocol import Io, Message, Request
+from rashomon.node.protocols.multi_paxos import (
+    AcceptedDecree,
+    Ballot,
+    Decree,
+    MultiPaxos,
+    MultiPaxosOptions,
+    NumberedDecrees,
+)
 
 
 class PromiseNotPersisted(Bug, MultiPaxos):
@@ -44,7 +51,7 @@ class NewLeaderIgnoresAccepted(Bug, MultiPaxos):
     rule = "For each slot, a new leader must propose the highest-ballot decree that its majority reported, if there is any."
     shows_under = ("kill", "partition")
 
-    def _decrees_to_propose(self, promises: Iterable[Message]) -> list[tuple[int, Decree]]:
+    def _decrees_to_propose(self, promises: Iterable[Message]) -> NumberedDecrees:
         return []
 
 
@@ -53,7 +60,7 @@ class LowestBallotWins(Bug, MultiPaxos):
     rule = "A new leader must propose the decree with the highest ballot, because no other decree can have been chosen."
     shows_under = ("kill", "partition")
 
-    def _decrees_to_propose(self, promises: Iterable[Message]) -> list[tuple[int, Decree]]:
+    def _decrees_to_propose(self, promises: Iterable[Message]) -> NumberedDecrees:
         reversed_ballots = [
             {"accepted": [[slot, [-ballot[0], -ballot[1]], decree] for slot, ballot, decree in promise["accepted"]]}
             for promise in promises
@@ -79,7 +86,7 @@ class RepliesBeforeCommit(Bug, MultiPaxos):
 
     def on_request(self, request: Request) -> None:
         if self.leading and not self._is_repeated(request.client, request.sequence):
-            self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+            self._reply_from_machine(request)
         super().on_request(request)
 
 
@@ -89,7 +96,7 @@ class LocalReads(Bug, MultiPaxos):
 
     def on_request(self, request: Request) -> None:
         if self.machine.is_query(request.operation):
-            self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+            self._reply_from_machine(request)
         else:
             super().on_request(request)
 
@@ -101,7 +108,7 @@ class LeaderReadsLocally(Bug, MultiPaxos):
 
     def on_request(self, request: Request) -> None:
         if self.leading and self.machine.is_query(request.operation):
-            self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+            self._reply_from_machine(request)
         else:
             super().on_request(request)
 

@@ -110,7 +110,6 @@ class ReadsBetweenCommits(Bug, Partitioned):
         "Reads must wait for locks, because a group's values are stale from the commit decision until that decision "
         "reaches the group."
     )
-    shows_under = ()
     group_state = _ReadsWithoutLocks
 
 
@@ -125,7 +124,6 @@ class MovedWhilePrepared(Bug, Partitioned):
         "A range may move only when no prepared transaction holds a lock in it. Otherwise the transaction's writes "
         "are applied in the old group."
     )
-    shows_under = ()
     group_state = _MovesLockedRanges
 
 

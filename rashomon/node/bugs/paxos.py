@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.node.bugs import Bug
-from rashomon.node.protocol import Outcome, Record, Request
+from rashomon.node.protocol import Record, Request
 from rashomon.node.protocols.paxos import Agreement, Command, Number, Paxos, Proposal
 
 
@@ -99,7 +99,7 @@ class AnswersBeforeMajority(Bug, Paxos):
         for waiting in self.agreements[key].waiting:
             request = waiting.request
             if proposal.value is not None and proposal.value[:2] == [request.client, request.sequence]:
-                self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+                self._reply_from_machine(request)
         super()._decide_if_accepted(key, proposal)
 
 
@@ -109,7 +109,7 @@ class LocalReads(Bug, Paxos):
 
     def on_request(self, request: Request) -> None:
         if self._is_query(request):
-            self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+            self._reply_from_machine(request)
         else:
             super().on_request(request)
 

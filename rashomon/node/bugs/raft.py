@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.node.bugs import Bug
-from rashomon.node.protocol import Message, Outcome, Record, Request
+from rashomon.node.protocol import Message, Record, Request
 from rashomon.node.protocols.raft import Raft
 from rashomon.node.protocols.raft_log import Entry
 
@@ -65,7 +65,7 @@ class StaleReads(Bug, Raft):
     shows_under = ("partition", "pause")
 
     def _read(self, request: Request) -> None:
-        self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+        self._reply_from_machine(request)
 
 
 class ReadsBeforeItsFirstCommit(Bug, Raft):

@@ -10,7 +10,6 @@ from rashomon.node.protocols.read_only_replicas import CachedResponse, ReadOnlyR
 class TimeToLiveNeverEnds(Bug, ReadOnlyReplicas):
     mistake = "A read-only replica caches a fetched response forever, ignoring its time to live."
     rule = "A cached response may be used only for its time to live, counted from the request to the origin."
-    shows_under = ()
     needs_options = {"spread": "pull"}
 
     def _is_fresh(self, cached: CachedResponse, at: float | None = None) -> bool:
@@ -32,7 +31,6 @@ class CopiesSkipGaps(Bug, ReadOnlyReplicas):
 class CopiesTakeWrites(Bug, ReadOnlyReplicas):
     mistake = "A read-only replica that receives a write executes it on its own state."
     rule = "Only the origin may execute writes."
-    shows_under = ()
 
     def on_request(self, request: Request) -> None:
         if self.machine.is_query(request.operation):

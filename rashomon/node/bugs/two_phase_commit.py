@@ -47,10 +47,9 @@ class ReadsInDoubt(Bug, TwoPhaseCommit):
         "A replica must not serve reads until it knows the decision, because the prepared operation may already be "
         "acknowledged."
     )
-    shows_under = ()
 
     def _read(self, request: Request) -> None:
-        self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+        self._reply_from_machine(request)
 
 
 class NoIdempotence(Bug, TwoPhaseCommit):

@@ -14,26 +14,14 @@ from typing import Any, ClassVar
 from rashomon.node.machine import Executed, Machine, Operation
 
 
-class Keyed(Machine):
-    """A machine with a separate object for each key."""
+class StateByKey(Machine):
+    """A machine whose state is a JSON value for each key."""
 
-    initial: ClassVar[Any] = None
-    """The initial state of each key's object."""
     takes_no_value: ClassVar[frozenset[str]] = frozenset()
     """The functions that take no argument, so their operation's `value` must be null."""
 
     def __init__(self) -> None:
-        self._objects: dict[str, Any] = {}
-
-    @abstractmethod
-    def compute(self, state: Any, f: str, value: Any) -> Executed:
-        """Return the result and the effect of the function `f` on an object in `state`. The effect is None if nothing
-        changes.
-        """
-
-    @abstractmethod
-    def next_state(self, state: Any, effect: Any) -> Any:
-        """Return the state after an effect that `compute` returned. Must not change `state` itself."""
+        self._values: dict[str, Any] = {}
 
     def problem_of_value(self, f: str, value: Any) -> str | None:
         """Return a sentence that says why `value` is not a valid argument of the function `f`, or None if it is valid."""
@@ -49,22 +37,40 @@ class Keyed(Machine):
             return f"a {f} takes no value, not {value!r}"
         return self.problem_of_value(f, value)
 
+    def snapshot(self) -> Any:
+        # The values themselves are shared: they are replaced, never changed in place.
+        return dict(self._values)
+
+    def restore(self, snapshot: Any) -> None:
+        self._values = {} if snapshot is None else dict(snapshot)
+
+
+class Keyed(StateByKey):
+    """A machine with a separate object for each key."""
+
+    initial: ClassVar[Any] = None
+    """The initial state of each key's object."""
+
+    @abstractmethod
+    def compute(self, state: Any, f: str, value: Any) -> Executed:
+        """Return the result and the effect of the function `f` on an object in `state`. The effect is None if nothing
+        changes.
+        """
+
+    @abstractmethod
+    def next_state(self, state: Any, effect: Any) -> Any:
+        """Return the state after an effect that `compute` returned. Must not change `state` itself."""
+
     def execute(self, operation: Operation) -> Executed:
         key = operation["key"]
-        result, effect = self.compute(self._objects.get(key, self.initial), operation["f"], operation["value"])
+        result, effect = self.compute(self._values.get(key, self.initial), operation["f"], operation["value"])
         return Executed(result, None if effect is None else [key, effect])
 
     def apply_effect(self, effect: Any) -> None:
         if effect is None:
             return
         key, object_effect = effect
-        self._objects[key] = self.next_state(self._objects.get(key, self.initial), object_effect)
-
-    def snapshot(self) -> Any:
-        return dict(self._objects)
-
-    def restore(self, snapshot: Any) -> None:
-        self._objects = {} if snapshot is None else dict(snapshot)
+        self._values[key] = self.next_state(self._values.get(key, self.initial), object_effect)
 
 
 def is_int64(value: Any) -> bool:

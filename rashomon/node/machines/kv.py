@@ -14,10 +14,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from rashomon.node.machine import Executed, Machine, Operation
+from rashomon.node.machine import Executed, Operation
+from rashomon.node.machines.keyed import StateByKey
 
 
-class KeyValue(Machine):
+class KeyValue(StateByKey):
     """A key-value store with read, write, compare-and-set and delete. A key that was never written holds null."""
 
     name = "kv"
@@ -28,18 +29,9 @@ class KeyValue(Machine):
         "delete": "takes no value; removes the key if it exists; returns null",
     }
     queries = frozenset({"read"})
+    takes_no_value = frozenset({"read", "delete"})
 
-    def __init__(self) -> None:
-        self._values: dict[str, Any] = {}
-
-    def problem(self, operation: Operation) -> str | None:
-        f, key, value = operation.get("f"), operation.get("key"), operation.get("value")
-        if not isinstance(f, str) or f not in self.functions:
-            return f"kv has no function {f!r}: use one of {', '.join(self.functions)}"
-        if not isinstance(key, str) or not key:
-            return f"kv needs a key that is a string and not empty, not {key!r}"
-        if f in ("read", "delete") and value is not None:
-            return f"a {f} takes no value, not {value!r}"
+    def problem_of_value(self, f: str, value: Any) -> str | None:
         if f == "cas" and not (isinstance(value, list) and len(value) == 2):
             return f"a cas takes the value [from, to], not {value!r}"
         return None
@@ -64,13 +56,6 @@ class KeyValue(Machine):
             self._values.pop(key, None)
         else:
             self._values[key] = value
-
-    def snapshot(self) -> Any:
-        # The values themselves are shared: they are replaced, never changed in place.
-        return dict(self._values)
-
-    def restore(self, snapshot: Any) -> None:
-        self._values = {} if snapshot is None else dict(snapshot)
 
 
 def json_equal(left: Any, right: Any) -> bool:

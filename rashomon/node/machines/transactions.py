@@ -17,7 +17,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from rashomon.node.machine import Executed, Machine, Operation
+from rashomon.node.machine import Executed, Operation
+from rashomon.node.machines.keyed import StateByKey
 
 READ: Final = "r"
 WRITE: Final = "w"
@@ -26,7 +27,7 @@ STEPS: Final = (READ, WRITE, APPEND)
 """The functions that a step of a transaction can use."""
 
 
-class Transactions(Machine):
+class Transactions(StateByKey):
     """A key-value store that executes transactions of reads, writes and list appends atomically."""
 
     name = "transactions"
@@ -34,9 +35,6 @@ class Transactions(Machine):
         "transaction": 'takes a list of steps: ["r", key, null] reads, ["w", key, value] writes, and ["append", key, value] '
         "appends to a list; returns the same list with the values of the reads filled in"
     }
-
-    def __init__(self) -> None:
-        self._values: dict[str, Any] = {}
 
     @classmethod
     def is_query(cls, operation: Operation) -> bool:
@@ -73,13 +71,6 @@ class Transactions(Machine):
                 self._values.pop(key, None)
             else:
                 self._values[key] = new_value
-
-    def snapshot(self) -> Any:
-        # The values themselves are shared: they are replaced, never changed in place.
-        return dict(self._values)
-
-    def restore(self, snapshot: Any) -> None:
-        self._values = {} if snapshot is None else dict(snapshot)
 
 
 def _value_after(current: Any, f: str, value: Any) -> Any:

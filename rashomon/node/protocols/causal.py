@@ -97,6 +97,11 @@ A replica that lags very far gets the whole state instead of updates. Otherwise 
 update that all buffered updates depend on could be dropped on every attempt.
 """
 
+Vector = dict[str, int]
+"""A number of updates for each replica."""
+Version = tuple[int, int]
+"""Orders the writes to one key."""
+
 
 class CausalOptions(ProtocolOptions):
     promise_depends_on = frozenset()
@@ -119,10 +124,10 @@ class Update(NamedTuple):
 
     writer: str
     number: int
-    vector: dict[str, int]
+    vector: Vector
     """The update's dependencies: the number of updates that its writer had installed from each replica."""
     key: str
-    version: tuple[int, int]
+    version: Version
     effect: Any
 
     @classmethod
@@ -157,11 +162,11 @@ class Causal(RecordCountingProtocol):
     def __init__(self, io: Io, machine: Machine, options: CausalOptions) -> None:
         super().__init__(io, machine, options)
         # Durable.
-        self.vector: dict[str, int] = dict.fromkeys(io.replicas, 0)
+        self.vector: Vector = dict.fromkeys(io.replicas, 0)
         """This replica's version vector: the number of updates that it has installed from each replica."""
         self.counter = 0
         """The highest version counter that this replica has seen."""
-        self.versions: dict[str, tuple[tuple[int, int], Any]] = {}
+        self.versions: dict[str, tuple[Version, Any]] = {}
         """The winning version of each key, with the effect of that write."""
         self.clients: dict[str, int] = {}
         """The sequence number of each client's last write at this replica."""
@@ -172,7 +177,7 @@ class Causal(RecordCountingProtocol):
         """The buffered updates whose dependencies are not installed yet, by writer and update number."""
         self.sent: dict[str, int] = dict.fromkeys(io.peers, 0)
         """The number of this replica's last update that was sent to each peer."""
-        self.peer_vectors: dict[str, dict[str, int]] = {}
+        self.peer_vectors: dict[str, Vector] = {}
         """The version vector in each peer's latest heartbeat."""
 
     # ---- start, timers and status
@@ -200,8 +205,7 @@ class Causal(RecordCountingProtocol):
                 self._send_own(peer)
             return
         self.io.set_timer("tick", self.options.heartbeat_seconds)
-        for peer in self.io.peers:
-            self.io.send(peer, {"type": "heartbeat", "vector": self.vector})
+        self._send_all({"type": "heartbeat", "vector": self.vector})
         self._drop_replicated_updates()
         if self.record_count > self.options.compact_every:
             self._compact()
@@ -237,7 +241,7 @@ class Causal(RecordCountingProtocol):
     def on_request(self, request: Request) -> None:
         operation = request.operation
         if self.machine.is_query(operation):
-            self.io.reply(request, Outcome.ok(self.machine.execute(operation).result))
+            self._reply_from_machine(request)
         elif operation["f"] not in BLIND:
             self.io.reply(request, Outcome.fail("causal offers reads and writes: anything else would need agreement"))
         elif (last := self.clients.get(request.client, -1)) > request.sequence:
@@ -255,11 +259,11 @@ class Causal(RecordCountingProtocol):
         self.clients[request.client] = request.sequence
         self._install(update)
 
-    def _dependencies(self) -> dict[str, int]:
+    def _dependencies(self) -> Vector:
         """Return the dependencies of a new write: every installed update, because the client may have seen any of them."""
         return dict(self.vector)
 
-    def _new_version(self, key: str) -> tuple[int, int]:
+    def _new_version(self, key: str) -> Version:
         return self.counter + 1, replica_number(self.io.id)
 
     # ---- updates
@@ -272,14 +276,14 @@ class Causal(RecordCountingProtocol):
         self._keep(update.key, update.version, update.effect)
         self._observe_state()
 
-    def _keep(self, key: str, version: tuple[int, int], effect: Any) -> None:
+    def _keep(self, key: str, version: Version, effect: Any) -> None:
         """Apply a write to a key, unless the key already has a higher version."""
         self.counter = max(self.counter, version[0])
         if key not in self.versions or self._wins(version, self.versions[key][0]):
             self.versions[key] = (version, effect)
             self.machine.apply_effect(effect)
 
-    def _wins(self, version: tuple[int, int], held: tuple[int, int]) -> bool:
+    def _wins(self, version: Version, held: Version) -> bool:
         return version > held
 
     def _observe_state(self) -> None:
@@ -339,7 +343,7 @@ class Causal(RecordCountingProtocol):
             end = min(last, start + UPDATES_PER_MESSAGE - 1)
             self.io.send(peer, {"type": "updates", "updates": [kept[number] for number in range(start, end + 1)]})
 
-    def _on_heartbeat(self, sender: str, vector: dict[str, int]) -> None:
+    def _on_heartbeat(self, sender: str, vector: Vector) -> None:
         """Retransmit updates if two consecutive heartbeats show that the sender lacks them."""
         before, self.peer_vectors[sender] = self.peer_vectors.get(sender), vector
         if vector[self.io.id] > self.vector[self.io.id]:
@@ -368,7 +372,7 @@ class Causal(RecordCountingProtocol):
 
     # ---- state transfer and compaction
 
-    def _state(self) -> dict[str, Any]:
+    def _state(self) -> Record:
         return {"type": "state", "vector": dict(self.vector), "counter": self.counter, "copies": dict(self.versions)}
 
     def _merge(self, state: Message) -> None:

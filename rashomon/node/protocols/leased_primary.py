@@ -73,7 +73,7 @@ from pydantic import Field, model_validator
 
 from rashomon.node.machine import Machine
 from rashomon.node.option_types import MaxDrift, Seconds
-from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status
+from rashomon.node.protocol import Io, Message, Record, Request, Status
 from rashomon.node.protocols.raft import Raft, RaftOptions
 from rashomon.node.traits import ProtocolTraits
 
@@ -197,7 +197,7 @@ class LeasedPrimary(Raft):
     def _read(self, request: Request) -> None:
         """Serve a read locally if the lease is valid, since no other replica can then have acknowledged a write."""
         if self._has_lease() and self.applied >= self._read_index():
-            self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+            self._reply_from_machine(request)
         else:
             super()._read(request)
 

@@ -171,11 +171,11 @@ class LogShipping(PrimaryBackup):
 
     # ---- checkpoints
 
-    def _state(self) -> dict[str, Any]:
+    def _state(self) -> Record:
         """Return a checkpoint of the state after the last executed update. It does not include the updates in `unapplied`."""
         return {**super()._state(), "applied": self.applied - len(self.unapplied)}
 
-    def _restore(self, state: dict[str, Any]) -> None:
+    def _restore(self, state: Record) -> None:
         super()._restore(state)
         self.unapplied.clear()
 

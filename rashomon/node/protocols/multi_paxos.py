@@ -121,6 +121,7 @@ Command = list[Any]
 """A request in a decree, `[client, sequence, operation]`. A membership change has no client: `[None, 0, {"n1": 0}]`."""
 Decree = list[Command]
 """The content of a slot: the requests to be executed, in order. An empty decree is a no-op."""
+NumberedDecrees = list[tuple[int, Decree]]
 
 NO_BALLOT: Ballot = (0, 0)
 REQUESTS_PER_DECREE = 64
@@ -560,7 +561,7 @@ class MultiPaxos(Protocol):
         self._heartbeat(self.io.peers)
         self._propose_queued()
 
-    def _decrees_to_propose(self, promises: Iterable[Message]) -> list[tuple[int, Decree]]:
+    def _decrees_to_propose(self, promises: Iterable[Message]) -> NumberedDecrees:
         """Return the proposal for each slot that may already be decided: the decree with the highest ballot, or a no-op."""
         highest: dict[int, AcceptedDecree] = {}
         for promise in promises:
@@ -581,7 +582,7 @@ class MultiPaxos(Protocol):
 
     def _propose_queued(self) -> bool:
         """Propose the queued requests, as far as the window allows. Returns whether anything was sent."""
-        entries: list[tuple[int, Decree]] = []
+        entries: NumberedDecrees = []
         while (
             self.leading
             and self.queue
@@ -598,7 +599,7 @@ class MultiPaxos(Protocol):
         self._propose(entries)
         return bool(entries)
 
-    def _propose(self, entries: list[tuple[int, Decree]]) -> None:
+    def _propose(self, entries: NumberedDecrees) -> None:
         if not entries:
             return
         for slot, decree in entries:
@@ -608,7 +609,7 @@ class MultiPaxos(Protocol):
             self._send_accept(peer, entries)
         self._decide_accepted(slot for slot, _ in entries)
 
-    def _send_accept(self, peer: str, entries: list[tuple[int, Decree]]) -> None:
+    def _send_accept(self, peer: str, entries: NumberedDecrees) -> None:
         for first in range(0, len(entries), ENTRIES_PER_MESSAGE):
             part = entries[first : first + ENTRIES_PER_MESSAGE]
             message = {"type": "accept", "ballot": self.ballot, "entries": part, "commit": self.applied}
@@ -636,8 +637,7 @@ class MultiPaxos(Protocol):
             return
         if self._propose_queued():
             return  # the accept messages carry the commit index
-        for peer in self.io.peers:
-            self.io.send(peer, {"type": "commit", "ballot": self.ballot, "commit": self.applied})
+        self._send_all({"type": "commit", "ballot": self.ballot, "commit": self.applied})
 
     def _retry(self) -> None:
         """Retransmit the requests that have no response yet, because the network may have lost them."""

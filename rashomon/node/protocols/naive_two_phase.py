@@ -64,6 +64,7 @@ from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status, replica_number
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
+from rashomon.node.protocols.pending import RequestId
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits, ProtocolVariant
 
@@ -95,7 +96,7 @@ class SlotRound:
     """The proposal that the coordinator is currently collecting acknowledgments for."""
 
     slot: int
-    key: tuple[str, int]
+    key: RequestId
     entry: list[Any]
     """The proposed request, as `[client, sequence, operation]`."""
     acks: set[str] = field(default_factory=set)
@@ -163,7 +164,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
         self.peer_progress: dict[str, int] = {}
         """The last slot that each peer had executed at the time of its latest heartbeat."""
         self.round: SlotRound | None = None
-        self.waiting: dict[tuple[str, int], UncommittedRequest] = {}
+        self.waiting: dict[RequestId, UncommittedRequest] = {}
         """The uncommitted requests in order of arrival, including the request that is currently proposed."""
 
     # ---- start, timers and status
@@ -186,8 +187,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
     def on_timer(self, name: str) -> None:
         self.io.set_timer("tick", self.options.heartbeat_seconds)
         self.detector.tick()
-        for peer in self.io.peers:
-            self.io.send(peer, {"type": "heartbeat", "applied": self.applied})
+        self._send_all({"type": "heartbeat", "applied": self.applied})
         self._expire()
         if not self.coordinates:
             self._resign()
@@ -237,7 +237,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
             self.waiting[key] = UncommittedRequest(self.io.now(), [request])
             self._begin_next()
 
-    def _reply(self, key: tuple[str, int], outcome: Outcome) -> None:
+    def _reply(self, key: RequestId, outcome: Outcome) -> None:
         waiting = self.waiting.pop(key, None)
         for request in waiting.requests if waiting else ():
             self.io.reply(request, outcome)
@@ -291,8 +291,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
             return
         self._commit(current.slot, current.entry)
         self.round = None
-        for peer in self.io.peers:
-            self.io.send(peer, {"type": "commit", "slot": current.slot})
+        self._send_all({"type": "commit", "slot": current.slot})
         self._reply(current.key, Outcome.ok(self.clients[current.key[0]][1]))
         self._begin_next()
 
@@ -342,7 +341,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
 
     # ---- state transfer and compaction
 
-    def _state(self) -> dict[str, Any]:
+    def _state(self) -> Record:
         return {
             "type": "state",
             "applied": self.applied,
@@ -350,7 +349,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
             "clients": dict(self.clients),
         }
 
-    def _restore(self, state: dict[str, Any]) -> None:
+    def _restore(self, state: Record) -> None:
         self.applied = state["applied"]
         self.machine.restore(state["machine"])
         self.clients = ClientTable(state["clients"])

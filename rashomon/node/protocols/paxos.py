@@ -323,7 +323,7 @@ class Paxos(RecordCountingProtocol):
         agreement.is_due = False
         self.io.cancel_timer(key)
         for request in reads:
-            self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+            self._reply_from_machine(request)
         if agreement.waiting:
             self._prepare(key)
 
@@ -451,10 +451,6 @@ class Paxos(RecordCountingProtocol):
         self.record_count = 0
 
     # ---- messages
-
-    def _send_all(self, message: Message) -> None:
-        for peer in self.io.peers:
-            self.io.send(peer, message)
 
     def on_message(self, sender: str, message: Message) -> None:
         kind, key = message["type"], message["key"]

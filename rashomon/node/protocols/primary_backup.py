@@ -576,7 +576,7 @@ class PrimaryBackup(RecordCountingProtocol):
 
     # ---- state transfer and compaction
 
-    def _state(self) -> dict[str, Any]:
+    def _state(self) -> Record:
         machine, clients = self.machine.snapshot(), dict(self.clients)
         return {
             "type": "state",
@@ -591,7 +591,7 @@ class PrimaryBackup(RecordCountingProtocol):
         """Build a state transfer message. It is valid only for the incarnation of the peer that was heard most recently."""
         return {**self._state(), "for": self.peer_states[peer].life}
 
-    def _restore(self, state: dict[str, Any]) -> None:
+    def _restore(self, state: Record) -> None:
         self.view = View.from_json(state["view"])
         self.admitted = tuple(state["admitted"])
         self.applied = state["applied"]

@@ -66,12 +66,12 @@ from pydantic import Field
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status, replica_number
+from rashomon.node.protocols.pending import RequestId
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits
 
 Version = tuple[int, int]
 """The version of a write: a counter, followed by the number of the replica that assigned it."""
-RequestId = tuple[str, int]
 
 NO_VERSION: Version = (0, 0)
 BLIND = ("write", "delete")

@@ -431,7 +431,7 @@ class Raft(ChangesMembers):
         confirmed = self._confirmed_round()
         while self.reads and self.reads[0].round <= confirmed and self.reads[0].entry <= self.applied:
             request = self.reads.popleft().request
-            self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+            self._reply_from_machine(request)
         if self.reads and self.round == confirmed < self.reads[-1].round:
             self._begin_round()
 

@@ -284,8 +284,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
             return
         self.io.set_timer("tick", self.options.heartbeat_seconds)
         self.detector.tick()
-        for peer in self.io.peers:
-            self.io.send(peer, {"type": "heartbeat", "number": self.last_update})
+        self._send_all({"type": "heartbeat", "number": self.last_update})
         if self.options.balancer == "nearest" and not self.has_content:
             for replica in (self.origin, *self.copies):
                 self.io.send(replica, {"type": "probe", "at": self.io.now()})
@@ -543,7 +542,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
             client, sequence, result = record["request"]
             self.clients.record(client, sequence, result)
 
-    def _state(self) -> dict[str, Any]:
+    def _state(self) -> Record:
         return {
             "type": "state",
             "number": self.last_update,
@@ -551,7 +550,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
             "clients": dict(self.clients),
         }
 
-    def _restore(self, state: dict[str, Any]) -> None:
+    def _restore(self, state: Record) -> None:
         self.last_update = state["number"]
         self.machine.restore(state["machine"])
         self.clients = ClientTable(state["clients"])

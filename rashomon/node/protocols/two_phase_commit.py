@@ -74,6 +74,7 @@ from rashomon.node.observations import Agreed, is_state_compared
 from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status
 from rashomon.node.protocols.client_table import ClientTable
+from rashomon.node.protocols.pending import RequestId
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits
 
@@ -178,7 +179,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         # In memory only.
         self.round: TransactionRound | None = None
         self.queue: deque[Request] = deque()
-        self.waiting: dict[tuple[str, int], list[Request]] = {}
+        self.waiting: dict[RequestId, list[Request]] = {}
         """Every received copy of the queued requests and of the current request, by client and sequence number."""
         self.reads: deque[BlockedRead] = deque()
 
@@ -257,7 +258,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         doubt.
         """
         if self.leads or self.prepared is None:
-            self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+            self._reply_from_machine(request)
         elif len(self.reads) < QUEUE_LIMIT:
             self.reads.append(BlockedRead(self.io.now(), request))
         else:
@@ -353,13 +354,12 @@ class TwoPhaseCommit(RecordCountingProtocol):
         self._append({"type": "decision", "number": number, "commit": commit, "refused": last_aborted})
         self._finish(number, commit)
         self.round = None
-        for peer in self.io.peers:
-            self.io.send(peer, {"type": "decide", "number": number, "commit": commit})
+        self._send_all({"type": "decide", "number": number, "commit": commit})
         if commit:
             self._reply(client, sequence, Outcome.ok(self.clients[client][1]))
         self._begin_next()
 
-    def _record_aborted(self, requests: Iterable[tuple[str, int]]) -> None:
+    def _record_aborted(self, requests: Iterable[RequestId]) -> None:
         for client, sequence in requests:
             self.aborted[client] = max(sequence, self.aborted.get(client, sequence))
 
@@ -435,7 +435,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
 
     # ---- state transfer and compaction
 
-    def _state(self) -> dict[str, Any]:
+    def _state(self) -> Record:
         return {
             "type": "state",
             "number": self.last_prepared,
@@ -444,7 +444,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
             "clients": dict(self.clients),
         }
 
-    def _restore(self, state: dict[str, Any]) -> None:
+    def _restore(self, state: Record) -> None:
         self.last_prepared, self.last_committed = state["number"], state["last"]
         self.machine.restore(state["machine"])
         self.clients = ClientTable(state["clients"])

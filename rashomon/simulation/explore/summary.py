@@ -44,8 +44,10 @@ FORMAT = 1
 _SEEDS_WITHOUT_LIMIT = 10_000_000
 """The number of seeds that an exploration reserves if only its time is limited."""
 
+_JsonObject = dict[str, Any]
 
-def as_json(exploration: Exploration, campaign: str, started: datetime) -> dict[str, Any]:
+
+def as_json(exploration: Exploration, campaign: str, started: datetime) -> _JsonObject:
     """Return the content of `explore.json` for an exploration."""
     cases = exploration.cases
     return {
@@ -64,7 +66,7 @@ def as_json(exploration: Exploration, campaign: str, started: datetime) -> dict[
     }
 
 
-def _case_as_json(case: CaseResult, max_runs: int) -> dict[str, Any]:
+def _case_as_json(case: CaseResult, max_runs: int) -> _JsonObject:
     tally = case.tally
     return {
         "case": case.spec.case,
@@ -99,7 +101,7 @@ def _case_as_json(case: CaseResult, max_runs: int) -> dict[str, Any]:
     }
 
 
-def _finding_as_json(finding: DistinctFinding) -> dict[str, Any]:
+def _finding_as_json(finding: DistinctFinding) -> _JsonObject:
     directory = None if finding.divergence else finding.directory
     return {
         "checker": finding.kind.checker,
@@ -115,10 +117,10 @@ def _finding_as_json(finding: DistinctFinding) -> dict[str, Any]:
     }
 
 
-def _seeds_as_json(seeds: Sequence[tuple[int, str]]) -> list[dict[str, Any]]:
+def _seeds_as_json(seeds: Sequence[tuple[int, str]]) -> list[_JsonObject]:
     return [{"seed": seed, "why": reason} for seed, reason in seeds]
 
 
-def write(directory: Path, summary: dict[str, Any]) -> Path:
+def write(directory: Path, summary: _JsonObject) -> Path:
     """Write `explore.json` and return its path. Raises `RunFailed` if that fails."""
     return write_search_file(directory / "explore.json", json.dumps(summary, indent=1, ensure_ascii=False) + "\n")

@@ -28,7 +28,7 @@ SIZES = (1, 2, 2, 5, 5, 20, 100, 128, 256, 1000)
 
 
 @functools.cache
-def free_options(model: type[ProtocolOptions]) -> Mapping[str, Sequence[Any]]:
+def free_options(model: type[ProtocolOptions]) -> OptionValues:
     """Return the possible values of each integer, boolean or enumerated protocol option that is safe to randomize.
 
     An option is safe if the protocol's guarantees do not depend on it. An options class declares this with

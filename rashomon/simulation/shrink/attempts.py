@@ -41,6 +41,10 @@ class ShrinkAttempts:
         self._stop_at_violation = finding.kind.checker == "invariants" and bool(self._reproduce(spec, True))
         """Whether attempts may stop at the first violation of an invariant, which saves time."""
 
+    @property
+    def size(self) -> RunSize:
+        return RunSize.from_spec(self.smallest)
+
     def _is_used_up(self) -> bool:
         return self._budget.is_used_up(self._share)
 
@@ -62,7 +66,7 @@ class ShrinkAttempts:
         """Simulate a run, and keep it if it has the finding. Return whether it has."""
         self._budget.attempts += 1
         finding = self._reproduce(candidate, self._stop_at_violation)
-        self._progress(RunSize.from_spec(self.smallest), self._budget.attempts)
+        self._progress(self.size, self._budget.attempts)
         if finding is not None:
             self.smallest, self._latest_finding = candidate, finding
         return finding is not None

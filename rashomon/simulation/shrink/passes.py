@@ -87,7 +87,7 @@ class Shrinker(ShrinkAttempts, ABC):
 
     def perturb(self) -> bool:
         """Remove random operations or faults and shift the others slightly. Return whether the run still has the finding."""
-        size = RunSize.from_spec(self.smallest)
+        size = self.size
         fewer_faults = size.faults * MAX_SMALL_OPERATIONS > size.operations * MAX_SMALL_FAULTS
         changed = perturb(self.smallest, self._rng, fewer_faults)
         try:
@@ -134,7 +134,7 @@ class Shrinker(ShrinkAttempts, ABC):
         times |= {fault.at_seconds for fault in scenario.faults}
         if self.kind.is_stall or len(times) > _MAX_BEGINNINGS:
             return
-        swaps = [] if RunSize.from_spec(self.smallest).is_small else list(combinations(self.smallest.replica_names, 2))
+        swaps = [] if self.size.is_small else list(combinations(self.smallest.replica_names, 2))
         for event_time in sorted(times, reverse=True):
             begin = round(event_time - _SECONDS_BEFORE_FIRST_EVENT, 3)
             if begin <= 0:

@@ -66,7 +66,7 @@ class ProgramShrinker(ExecutableShrinker):
                 (self._try_excerpts, math.inf),
                 (self._fewer_faults, _PATIENCE),
             ):
-                if RunSize.from_spec(self.smallest).steps <= MAX_PROGRAM_STEPS:
+                if self.size.steps <= MAX_PROGRAM_STEPS:
                     return
                 self._patience = patience
                 self._failures = 0
@@ -82,7 +82,7 @@ class ProgramShrinker(ExecutableShrinker):
         """Try random subsets of the operations that include the proof. Each subset gives the elections another chance."""
         is_read = WORKLOADS[self.smallest.workload.name].is_read
         for share in _THINNED_SHARES:
-            if RunSize.from_spec(self.smallest).steps <= MAX_PROGRAM_STEPS:
+            if self.size.steps <= MAX_PROGRAM_STEPS:
                 return
             needed = self._rng.choice(likely_operations(self._scenario, self._latest_finding.proof, is_read)[:2])
             operations = self._scenario.operations
@@ -93,7 +93,7 @@ class ProgramShrinker(ExecutableShrinker):
         startup_seconds = _STARTUP_FACTOR * self.finding.first_success_ns / 1e9
         for _ in range(_EXCERPTS_PER_ROUND if self._scenario.faults else 0):
             changes = random_excerpt(self.smallest, self._latest_finding, startup_seconds, self._rng)
-            steps = RunSize.from_spec(self.smallest).steps
+            steps = self.size.steps
             if steps > max(MAX_PROGRAM_STEPS, RunSize.from_spec(self.smallest.model_copy(update=changes)).steps):
                 self._try(**changes)
 
@@ -107,7 +107,7 @@ class ProgramShrinker(ExecutableShrinker):
 
     def _try_replicas(self, scenario: ScenarioSpec, count: int) -> bool:
         is_unspecific = self.kind.is_stall or (self.kind.is_crash and not self.finding.crash_signature)
-        if is_unspecific and RunSize.from_spec(self.smallest).steps:
+        if is_unspecific and self.size.steps:
             # A program may not work at all in so small a cluster, which would be a different bug.
             empty = scenario.model_copy(update={"operations": [], "faults": [], "messages": {}})
             if self._reproduce(self.smallest.model_copy(update=self._changes_for_replicas(empty, count)), False):

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from rashomon.harness.spec.run import ClientsSpec
 from rashomon.simulation.shrink.passes import END_OF_ORIGINAL_RUN, Pass, Shrinker
 from rashomon.simulation.shrink.scenario_edits import default_sizes, default_timeouts, minimize_by_group, start_at
-from rashomon.simulation.shrink.size import RunSize
 from rashomon.simulation.shrink.to_scenario import delays_as_messages
 from rashomon.simulation.shrink.variations import SMALL_SIZES, snapshot_options_of, with_option
 from rashomon.simulation.simulator.run import simulate
@@ -104,11 +103,7 @@ class ProtocolShrinker(Shrinker):
 
     def _delays_as_messages(self) -> None:
         """Try to pin the delay of every message, so that removing one message does not change the delays of later ones."""
-        if (
-            self.smallest.simulation.jitter_ms
-            and not RunSize.from_spec(self.smallest).is_small
-            and not self._is_used_up()
-        ):
+        if self.smallest.simulation.jitter_ms and not self.size.is_small and not self._is_used_up():
             simulated = simulate(self.smallest, trace=True, interrupt=self._budget.interrupt(self._share))
             fixed = delays_as_messages(self.smallest, simulated)
             if self._try(simulation=fixed.simulation, scenario=fixed.scenario):

@@ -137,7 +137,7 @@ def shrink(
     final_deadline = ShrinkBudget(final_seconds, None, lambda: False).interrupt()
     simulated, findings = simulate_and_check(best.smallest, final_deadline)
     if final_deadline.is_set():
-        operations = RunSize.from_spec(best.smallest).operations
+        operations = best.size.operations
         raise out_of_time_error(cancelled(), f"when the run still had {operations:,} operations, too many to be shown")
     if subject.may_not_repeat and not any(candidate.kind == best.kind for candidate in findings):
         if is_trusted and is_converted and best.smallest is scenario_run:
@@ -148,7 +148,7 @@ def shrink(
         )
     finding = next((candidate for candidate in findings if candidate.kind == best.kind), best.finding)
     finding = replace(finding, keeps_operations=keeps_operations)
-    after, similar = RunSize.from_spec(best.smallest), search.has_used_similar_run
+    after, similar = best.size, search.has_used_similar_run
     return ShrinkResult(best.smallest, finding, simulated, before, after, budget.attempts, best.minimal, similar)
 
 
@@ -221,32 +221,26 @@ def out_of_time_error(cancelled: bool, when: str) -> BaseException:
     return KeyboardInterrupt(when) if cancelled else RunFailed(f"the time limit was reached {when}: raise --time-limit")
 
 
+@dataclass
 class _ShrinkSearch:
     """Searches for the smallest run with a given kind of finding, among the original run and similar runs."""
 
-    def __init__(
-        self,
-        shrinker_class: type[Shrinker],
-        spec: RunSpec,
-        finding: RunFinding,
-        budget: ShrinkBudget,
-        progress: Progress,
-        min_replicas: int,
-        search_number: int,
-    ) -> None:
-        self.has_used_similar_run = False
-        """Whether the smallest run was made from a similar run."""
-        self._shrinker_class = shrinker_class
-        self._spec = spec
-        self._finding = finding
-        self._budget = budget
-        self._progress = progress
-        self._min_replicas = min_replicas
-        self._similar_runs = search_number * _SIMILAR_RUNS_PER_SEARCH
-        self._planned_runs = shrinker_class.planned_runs(spec, self._similar_runs, min_replicas)
+    shrinker_class: type[Shrinker]
+    spec: RunSpec
+    finding: RunFinding
+    budget: ShrinkBudget
+    progress: Progress
+    min_replicas: int
+    search_number: int
+    has_used_similar_run: bool = False
+    """Whether the smallest run was made from a similar run."""
+
+    def __post_init__(self) -> None:
+        self._similar_runs = self.search_number * _SIMILAR_RUNS_PER_SEARCH
+        self._planned_runs = self.shrinker_class.planned_runs(self.spec, self._similar_runs, self.min_replicas)
 
     def shrinker(self, spec: RunSpec, finding: RunFinding) -> Shrinker:
-        return self._shrinker_class(spec, finding, self._budget, self._progress, self._min_replicas)
+        return self.shrinker_class(spec, finding, self.budget, self.progress, self.min_replicas)
 
     def run(self, original: Shrinker | None, size: RunSize) -> Shrinker | None:
         """Return the shrinker that holds the smallest run, or None if no run has the finding.
@@ -257,20 +251,20 @@ class _ShrinkSearch:
             0 %                       40 %                                   80 %                                     100 %
             shrink the original run   generate similar runs and shrink each  perturb the smallest run and shrink it again
         """
-        keeps_setup = _keeps_setup(self._shrinker_class, self._finding.kind)
-        use_similar_runs = self._spec.scenario is None and not keeps_setup
+        keeps_setup = _keeps_setup(self.shrinker_class, self.finding.kind)
+        use_similar_runs = self.spec.scenario is None and not keeps_setup
         best = original
-        if best is not None and self._spec.failover_plan is not None:
-            best = self._shrinker_for(self._spec, self._finding, size) or best
+        if best is not None and self.spec.failover_plan is not None:
+            best = self._shrinker_for(self.spec, self.finding, size) or best
         if best is not None:
             best.shrink(END_OF_ORIGINAL_RUN if use_similar_runs else 1.0)
             if not (self._is_done(best) or next(self._planned_runs, None)):
                 best.shrink(best.original_run_share)  # without plans, the original run gets its whole share
         while not self._is_done(best):
-            try_similar = use_similar_runs and (best is None or not self._budget.is_used_up(_END_OF_SIMILAR_RUNS))
+            try_similar = use_similar_runs and (best is None or not self.budget.is_used_up(_END_OF_SIMILAR_RUNS))
             if try_similar:
-                size = size if best is None else RunSize.from_spec(best.smallest)
-                self._progress(size, self._budget.attempts)
+                size = size if best is None else best.size
+                self.progress(size, self.budget.attempts)
                 best = self._shrink_if_smaller(best, self._next_similar_run(size))
             if best is None or not best.minimal:
                 if try_similar:
@@ -288,16 +282,16 @@ class _ShrinkSearch:
 
     def _is_done(self, best: Shrinker | None) -> bool:
         """Return whether the budget is used up, or the smallest run is small enough."""
-        if best is None or self._budget.is_used_up():
-            return self._budget.is_used_up()
-        return best.is_small_enough(RunSize.from_spec(best.smallest))
+        if best is None or self.budget.is_used_up():
+            return self.budget.is_used_up()
+        return best.is_small_enough(best.size)
 
     def _shrink_if_smaller(self, best: Shrinker | None, other: Shrinker | None) -> Shrinker | None:
         """Shrink `other` unless it is None, and return whichever of the two shrinkers has the smaller run."""
         if other is None:
             return best
         other.shrink()
-        if best is not None and _weight(RunSize.from_spec(best.smallest)) <= _weight(RunSize.from_spec(other.smallest)):
+        if best is not None and _weight(best.size) <= _weight(other.size):
             return best
         self.has_used_similar_run = True
         return other
@@ -307,11 +301,11 @@ class _ShrinkSearch:
         finding.
         """
         self._similar_runs += 1
-        self._budget.attempts += 1
+        self.budget.attempts += 1
         spec = next(self._planned_runs, None) or generate_similar_run(
-            self._spec, self._similar_runs, self._shrinker_class.similar_run_seconds, self._min_replicas
+            self.spec, self._similar_runs, self.shrinker_class.similar_run_seconds, self.min_replicas
         )
-        finding = same_finding(spec, self._finding, self._budget.interrupt())
+        finding = same_finding(spec, self.finding, self.budget.interrupt())
         return None if finding is None else self._shrinker_for(spec, finding, size)
 
     def _shrinker_for(self, spec: RunSpec, finding: RunFinding, size: RunSize) -> Shrinker | None:
@@ -319,13 +313,13 @@ class _ShrinkSearch:
 
         The run's plan, if it has one, is shrunk first. Meanwhile, the progress display shows `size`.
         """
-        budget = self._budget
+        budget = self.budget
         if spec.failover_plan is not None:
-            plans = PlanShrinker(spec, finding, budget, _END_OF_PLANS, lambda: self._progress(size, budget.attempts))
-            spec = plans.shrink(self._min_replicas)
-        scenario_run = as_scenario(spec, simulate(spec, trace=True), self._finding.kind)
+            plans = PlanShrinker(spec, finding, budget, _END_OF_PLANS, lambda: self.progress(size, budget.attempts))
+            spec = plans.shrink(self.min_replicas)
+        scenario_run = as_scenario(spec, simulate(spec, trace=True), self.finding.kind)
         extra_seconds = 0.0 if spec.failover_plan is None else EXTRA_SECONDS
-        kept = same_finding(scenario_run, self._finding, budget.interrupt(1.0, extra_seconds))
+        kept = same_finding(scenario_run, self.finding, budget.interrupt(1.0, extra_seconds))
         return None if kept is None else self.shrinker(scenario_run, kept)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
-from typing import Any, Literal
+from typing import Literal
 
 from rashomon.faults.cluster import (
     CLIENT,
@@ -20,6 +20,7 @@ from rashomon.faults.cluster import (
     ReplicaState,
     WipeResult,
 )
+from rashomon.faults.targets import Status
 from rashomon.harness.systems.death import Death
 from rashomon.simulation.simulator.network import VirtualNetwork
 from rashomon.simulation.simulator.world import BaseWorld
@@ -48,7 +49,7 @@ class BaseCluster(ABC):
     def state(self, replica: str) -> ReplicaState: ...
 
     @abstractmethod
-    def status(self, replica: str) -> dict[str, Any] | None: ...
+    def status(self, replica: str) -> Status | None: ...
 
     @abstractmethod
     def kill(self, replica: str) -> None: ...

@@ -6,9 +6,8 @@ travels over the same links as messages, and clocks and disks are read.
 
 from __future__ import annotations
 
-from collections.abc import Generator
 from contextlib import suppress
-from typing import Any, Literal, cast
+from typing import Literal, cast
 
 from rashomon.faults.cluster import (
     ClockReading,
@@ -19,7 +18,7 @@ from rashomon.faults.cluster import (
     ReplicaState,
     WipeResult,
 )
-from rashomon.faults.targets import latest_members
+from rashomon.faults.targets import Status, latest_members
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.member_changes import (
     CHANGE_REQUEST_TIMEOUT_SECONDS,
@@ -34,45 +33,6 @@ from rashomon.simulation.simulator.event_loop import SECOND
 from rashomon.simulation.simulator.replica import SimulatedReplica
 from rashomon.simulation.simulator.requests import RequestSender
 from rashomon.simulation.simulator.world import World
-
-
-class _MembershipChangeClient:
-    """Sends and retries the requests for one membership change on virtual time, until it is confirmed or times out."""
-
-    def __init__(
-        self,
-        cluster: SimulatedCluster,
-        change: MemberChange,
-        attempts: Generator[SendChangeRequest, Outcome, None],
-        timeout_seconds: float,
-    ) -> None:
-        self._loop = cluster.world.loop
-        self._requests = cluster.requests
-        self._change = change
-        self._attempts = attempts
-        self._loop.call_later(round(timeout_seconds * SECOND), self._end)
-        self._send(next(attempts))
-
-    def _send(self, attempt: SendChangeRequest) -> None:
-        delay = round(attempt.delay_seconds * SECOND)
-        operation = change_operation(self._change.f, self._change.replica)
-        self._loop.call_later(
-            delay,
-            self._requests.request_membership_change,
-            attempt.replica,
-            operation,
-            CHANGE_REQUEST_TIMEOUT_SECONDS,
-            self._on_outcome,
-        )
-
-    def _on_outcome(self, outcome: Outcome) -> None:
-        if self._change.outcome is None:
-            with suppress(StopIteration):
-                self._send(self._attempts.send(outcome))
-
-    def _end(self) -> None:
-        if self._change.outcome is None:
-            self._change.outcome = "failed"
 
 
 class SimulatedCluster(BaseCluster):
@@ -100,11 +60,11 @@ class SimulatedCluster(BaseCluster):
     def state(self, replica: str) -> ReplicaState:
         return self.hosts[replica].state
 
-    def status(self, replica: str) -> dict[str, Any] | None:
+    def status(self, replica: str) -> Status | None:
         target = self.hosts[replica]
         if target.protocol is None or target.paused:
             return None
-        status = cast(dict[str, Any], target.status(copy))
+        status = cast(Status, target.status(copy))
         status["host"] = {"role_seconds": (target.world.loop.now - target.role_since_ns) / SECOND}
         return status
 
@@ -157,7 +117,29 @@ class SimulatedCluster(BaseCluster):
         change = MemberChange(f, replica)
         members = self.members()
         others = [other for other in self.replicas if other not in members]
-        _MembershipChangeClient(self, change, request_until_confirmed(change, [*members, *others]), timeout_seconds)
+        attempts = request_until_confirmed(change, [*members, *others])
+
+        def send(attempt: SendChangeRequest) -> None:
+            self.world.loop.call_later(
+                round(attempt.delay_seconds * SECOND),
+                self.requests.request_membership_change,
+                attempt.replica,
+                change_operation(f, replica),
+                CHANGE_REQUEST_TIMEOUT_SECONDS,
+                on_outcome,
+            )
+
+        def on_outcome(outcome: Outcome) -> None:
+            if change.outcome is None:
+                with suppress(StopIteration):
+                    send(attempts.send(outcome))
+
+        def time_out() -> None:
+            if change.outcome is None:
+                change.outcome = "failed"
+
+        self.world.loop.call_later(round(timeout_seconds * SECOND), time_out)
+        send(next(attempts))
         return change
 
     def set_disk(self, replica: str, disk: DiskState) -> None:

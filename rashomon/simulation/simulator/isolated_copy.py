@@ -65,7 +65,7 @@ def replies_when_isolated(
     """
     isolated_io = IsolatedIo(protocol.io, clock.now(), timers)
     try:
-        copy = _copy(protocol, {id(protocol.io): isolated_io, id(clock): isolated_io})
+        copy = _copy(protocol, clock, isolated_io)
         for _ in range(MAX_TIMERS):
             name = min(isolated_io.timers, key=isolated_io.timers.__getitem__, default=None)
             if name is None or isolated_io.timers[name] > at:
@@ -99,7 +99,7 @@ def reply_from_stale_messages(
     later = clock.now() + seconds
     isolated_io = IsolatedIo(protocol.io, later, timers)
     try:
-        copy = _copy(protocol, {id(protocol.io): isolated_io, id(clock): isolated_io})
+        copy = _copy(protocol, clock, isolated_io)
         for name in sorted((name for name, due in timers.items() if due <= later), key=timers.__getitem__):
             if isolated_io.timers.pop(name, None) is not None:
                 copy.on_timer(name)
@@ -121,8 +121,9 @@ def reply_from_stale_messages(
     return None
 
 
-def _copy(protocol: Protocol, replaced: Mapping[int, Any]) -> Protocol:
-    """Deep-copy a protocol. Functions are shared, and objects whose `id` is a key of `replaced` are substituted."""
+def _copy(protocol: Protocol, clock: Any, isolated_io: IsolatedIo) -> Protocol:
+    """Deep-copy a protocol. Functions are shared, and `isolated_io` replaces both its `Io` and its clock."""
+    replaced = {id(protocol.io): isolated_io, id(clock): isolated_io}
     shared: list[Any] = []
 
     class Pickler(pickle.Pickler):

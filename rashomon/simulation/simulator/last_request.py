@@ -54,8 +54,7 @@ def send_last_requests(
     rng = rng_for(cluster.world.seed, "last request")
     changes = _changes(cluster.world, workload, process)
     for number, (replica, change) in enumerate(zip(rng.sample(replicas, len(replicas)), changes, strict=False)):
-        request = _LastRequest(cluster, runtime, replica, f"p{process}", number, change)
-        if (timed_out := request.wait_for_response(rng)) is not None:
+        if timed_out := _send_last_request(cluster, runtime, rng, replica, f"p{process}", number, change):
             return timed_out
     return None
 
@@ -66,60 +65,46 @@ def _changes(world: World, workload: Workload, process: int) -> Iterator[Operati
     return (operation for operation in planned if not world.is_query(operation))
 
 
-class _LastRequest:
-    def __init__(
-        self,
-        cluster: SimulatedCluster,
-        runtime: SimulatedRuntime,
-        replica: str,
-        client: str,
-        number: int,
-        operation: Operation,
-    ) -> None:
-        self._world = cluster.world
-        self._requests = cluster.requests
-        self._runtime = runtime
-        self._replica = replica
-        self._client = client
-        self._number = number
-        self._operation = operation
-        self._attempts = 0
-        self._has_response = False
-        # Long enough for protocols that reply `info` only after several seconds.
-        self._timeout_seconds = cluster.world.settings.liveness_seconds / _ATTEMPTS
+def _send_last_request(
+    cluster: SimulatedCluster,
+    runtime: SimulatedRuntime,
+    rng: random.Random,
+    replica: str,
+    client: str,
+    number: int,
+    operation: Operation,
+) -> TimedOutRequest | None:
+    """Send a request while the network is lossy, and retry it once if it times out. Returns None if it gets a response."""
+    world = cluster.world
+    network, began_ns = world.network, world.time_ns
+    seconds = world.settings.liveness_seconds
+    timeout_seconds = seconds / _ATTEMPTS  # long enough for protocols that reply `info` only after several seconds
+    has_response = False
 
-    def wait_for_response(self, rng: random.Random) -> TimedOutRequest | None:
-        """Send the request while the network is lossy, and retry it once if it times out. Returns None if it gets a
-        response, and otherwise a `TimedOutRequest`.
-        """
-        network, began_ns = self._world.network, self._world.time_ns
-        lost_before = network.counts()["lost"].copy()
-        lossy_seconds = math.exp(rng.uniform(*map(math.log, _LOSSY_SECONDS)))
-        network.lose_messages(_LOST_SHARE, "last request", self._number)
-        self._send()
-        self._runtime.run_loop(lossy_seconds, lambda: self._has_response, every_ms=1)
-        network.stop_baseline_faults()
-        lost = sorted((network.counts()["lost"] - lost_before).items())
-        seconds = _ATTEMPTS * self._timeout_seconds
-        if self._runtime.run_loop(seconds, lambda: self._has_response, every_ms=10):
-            return None
-        sentence = (
-            f"a lone client got no response from {self._replica} within {seconds:g} s, although it sent "
-            f"{describe_operation(self._operation)!r} twice; messages between replicas were lost only in "
-            f"the first {lossy_seconds:.2f} s (lost: {', '.join(f'{count} {kind!r}' for kind, count in lost) or 'none'})"
-        )
-        return TimedOutRequest(sentence, began_ns)
-
-    def _send(self) -> None:
-        self._attempts += 1
-        deadline = self._world.loop.now + round(self._timeout_seconds * SECOND)
+    def send(attempt: int) -> None:
+        deadline = world.loop.now + round(timeout_seconds * SECOND)
 
         def on_outcome(outcome: Outcome) -> None:
-            if self._world.loop.now < deadline:
-                self._has_response = True
-            elif self._attempts < _ATTEMPTS:
-                self._send()
+            nonlocal has_response
+            if world.loop.now < deadline:
+                has_response = True
+            elif attempt < _ATTEMPTS:
+                send(attempt + 1)
 
-        self._requests.send(
-            self._replica, self._client, self._number, self._operation, on_outcome, self._timeout_seconds
-        )
+        cluster.requests.send(replica, client, number, operation, on_outcome, timeout_seconds)
+
+    lost_before = network.counts()["lost"].copy()
+    lossy_seconds = math.exp(rng.uniform(*map(math.log, _LOSSY_SECONDS)))
+    network.lose_messages(_LOST_SHARE, "last request", number)
+    send(attempt=1)
+    runtime.run_loop(lossy_seconds, lambda: has_response, every_ms=1)
+    network.stop_baseline_faults()
+    lost = sorted((network.counts()["lost"] - lost_before).items())
+    if runtime.run_loop(seconds, lambda: has_response, every_ms=10):
+        return None
+    sentence = (
+        f"a lone client got no response from {replica} within {seconds:g} s, although it sent "
+        f"{describe_operation(operation)!r} twice; messages between replicas were lost only in "
+        f"the first {lossy_seconds:.2f} s (lost: {', '.join(f'{count} {kind!r}' for kind, count in lost) or 'none'})"
+    )
+    return TimedOutRequest(sentence, began_ns)

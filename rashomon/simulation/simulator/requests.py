@@ -58,30 +58,19 @@ class RequestSender:
         """Send a membership change request directly to a replica, bypassing the network. `on_outcome` is called exactly
         once.
         """
-        world = self._world
-        request = _PendingChange(self._hosts[replica], -world.new_token(), on_outcome)
-        world.loop.call_later(MILLISECOND // 2, request.arrive, operation)
-        world.loop.call_later(round(seconds * SECOND), request.finish, Outcome.info(no_response(seconds)))
+        world, target = self._world, self._hosts[replica]
+        token = -world.new_token()
+        is_finished = False
 
+        def finish(outcome: Outcome) -> None:
+            nonlocal is_finished
+            if not is_finished:
+                is_finished = True
+                target.forget(token)
+                on_outcome(outcome)
 
-class _PendingChange:
-    """A membership change request that is waiting for its outcome. Only the first outcome is reported."""
-
-    __slots__ = ("_on_outcome", "_replica", "_token")
-
-    def __init__(self, replica: SimulatedReplica, token: int, on_outcome: OnOutcome) -> None:
-        self._replica = replica
-        self._token = token
-        self._on_outcome: OnOutcome | None = on_outcome
-
-    def arrive(self, operation: Operation) -> None:
-        self._replica.receive_change(self._token, operation, self.finish)
-
-    def finish(self, outcome: Outcome) -> None:
-        on_outcome, self._on_outcome = self._on_outcome, None
-        if on_outcome is not None:
-            self._replica.forget(self._token)
-            on_outcome(outcome)
+        world.loop.call_later(MILLISECOND // 2, target.receive_change, token, operation, finish)
+        world.loop.call_later(round(seconds * SECOND), finish, Outcome.info(no_response(seconds)))
 
 
 class _SimulatedRequest:

@@ -9,13 +9,13 @@ from typing import Any
 from rashomon.harness.engine.runtime import TaskRuntime, Tasks, Tick
 from rashomon.harness.workloads.client_process import Send, Task, Wait
 from rashomon.node.machine import Operation
-from rashomon.node.protocol import Outcome
 from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND, EventLoop
+from rashomon.simulation.simulator.replica import OnOutcome
 
 _TICK_MS = 100
 
 
-SendOperation = Callable[[str, str, int, Operation, Callable[[Outcome], None]], None]
+SendOperation = Callable[[str, str, int, Operation, OnOutcome], None]
 """The type of a function that sends an operation to a replica, without retries, and passes the outcome to a callback."""
 
 

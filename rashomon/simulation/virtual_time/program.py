@@ -12,6 +12,7 @@ from rashomon.harness.linux import MICROSECOND, MILLISECOND, process_cpu_seconds
 from rashomon.harness.linux.tracing import Tracee
 from rashomon.simulation.node_processes.process import Launch
 from rashomon.simulation.virtual_time.clocks import ProgramClock
+from rashomon.simulation.virtual_time.file_view import FileIdentity
 from rashomon.simulation.virtual_time.host import ProgramHost
 from rashomon.simulation.virtual_time.scheduler import ThreadScheduler
 from rashomon.simulation.virtual_time.streams import StandardPipes
@@ -80,7 +81,7 @@ class TracedProgram:
         self.futex_waiters: list[FutexWaiter] = []
         self.timer_files: dict[int, TimerFile] = {}
         """By the ID that the kernel gave to the eventfd."""
-        self.netlink_ends: dict[tuple[int, int], socket.socket] = {}
+        self.netlink_ends: dict[FileIdentity, socket.socket] = {}
         """The far ends of the pairs that stand in for netlink sockets, by the device and inode of the program's end."""
 
     @property

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from rashomon.simulation.node_processes.process import OnOutput
+from rashomon.simulation.virtual_time.file_view import FileIdentity
 
 _CHUNK_SIZE = 65536
 
@@ -18,7 +19,7 @@ class StandardPipes:
 
     def __init__(self, on_stdout: OnOutput, on_stderr: OnOutput) -> None:
         self.pending_input = bytearray()
-        self.receivers_by_file: dict[tuple[int, int], OnOutput] = {}
+        self.receivers_by_file: dict[FileIdentity, OnOutput] = {}
         """The receiver of each output pipe, by the pipe's device and inode."""
         self.is_used = False
         """True once the program has made a call that can put bytes into the output pipes."""

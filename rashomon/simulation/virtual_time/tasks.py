@@ -15,6 +15,7 @@ from rashomon.harness.linux import SIGINFO_SIZE, signal_bit
 from rashomon.harness.linux.tracing import Tracee, TraceeMemory
 from rashomon.simulation.virtual_time.clocks import NEVER, ClockDeadline
 from rashomon.simulation.virtual_time.descriptors import DescriptorTable, WatchedFiles
+from rashomon.simulation.virtual_time.file_view import FileIdentity
 
 
 @dataclass(eq=False, slots=True)
@@ -81,7 +82,7 @@ class TracedProcess:
     denied_call: int = 0
     """The last call that failed with ENOSYS although the kernel may have it."""
     denied_at_ns: int = 0
-    signal_files: dict[tuple[int, int], SignalFile] = field(default_factory=dict)
+    signal_files: dict[FileIdentity, SignalFile] = field(default_factory=dict)
     """By the device and inode of the program's end."""
 
     def write_to_signal_file(self, number: int, code: int, sender: bytes) -> bool:

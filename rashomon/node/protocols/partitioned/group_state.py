@@ -33,6 +33,8 @@ Result = list[Any]
 """The result of a command: a status such as `ok` or `blocked`, followed by its details."""
 Change = list[Any]
 """One state change: the suffix of an `_apply_...` method's name, followed by the method's arguments."""
+Response = tuple[Result, list[Change]]
+"""The result of a command, and the state changes that it causes."""
 
 _FINALITY = {"moved": 0, "fail": 1, "ok": 2, "info": 3}
 """The rank of each outcome of a request. A stored outcome is replaced only by an outcome of a higher rank.
@@ -146,14 +148,14 @@ class GroupState(Machine):
 
     # ---- single-group transactions
 
-    def _read(self, steps: Sequence[Step]) -> tuple[Result, list[Change]]:
+    def _read(self, steps: Sequence[Step]) -> Response:
         if reason := self.elsewhere(steps):
             return ["moved", reason], []
         if blocker := self.blocker(steps):
             return ["blocked", blocker], []
         return ["ok", self._execute(steps).result], []
 
-    def _run(self, client: str, sequence: int, steps: Sequence[Step]) -> tuple[Result, list[Change]]:
+    def _run(self, client: str, sequence: int, steps: Sequence[Step]) -> Response:
         if known := self.known(client, sequence):
             return known, []
         if reason := self.elsewhere(steps):
@@ -164,7 +166,7 @@ class GroupState(Machine):
         outcome = ["ok", result]
         return outcome, [["change", effect], ["remember", client, sequence, outcome]]
 
-    def _refuse(self, client: str, sequence: int, reason: str) -> tuple[Result, list[Change]]:
+    def _refuse(self, client: str, sequence: int, reason: str) -> Response:
         if known := self.known(client, sequence):
             return known, []
         outcome = ["fail", reason]
@@ -172,9 +174,7 @@ class GroupState(Machine):
 
     # ---- multi-group transactions: the home group
 
-    def _begin(
-        self, client: str, sequence: int, steps: Sequence[Step], parts: Mapping[str, Sequence[int]]
-    ) -> tuple[Result, list[Change]]:
+    def _begin(self, client: str, sequence: int, steps: Sequence[Step], parts: Mapping[str, Sequence[int]]) -> Response:
         """Begin a multi-group transaction and lock this group's keys. `parts` maps each group to the indexes of its steps."""
         transaction = name_of(client, sequence, self.group)
         if transaction in self.begun:
@@ -193,7 +193,7 @@ class GroupState(Machine):
             changes.append(["lock", transaction, self._locks(client, sequence, own)])
         return ["begun"], changes
 
-    def _decide(self, transaction: str, commit: bool, outcome: Result) -> tuple[Result, list[Change]]:
+    def _decide(self, transaction: str, commit: bool, outcome: Result) -> Response:
         """Record the decision on a transaction. If the log contains several decisions, the first decision wins."""
         begun = self.begun.get(transaction)
         if begun is None:
@@ -207,12 +207,12 @@ class GroupState(Machine):
         finished = self._finish(transaction, begun["client"], begun["sequence"], commit, outcome)[1]
         return ["decided", *decision], [["decide", transaction, decision], *finished]
 
-    def _forget(self, transactions: Sequence[str]) -> tuple[Result, list[Change]]:
+    def _forget(self, transactions: Sequence[str]) -> Response:
         return ["forgotten"], [["forget", name] for name in transactions if name in self.begun]
 
     # ---- multi-group transactions: all participants
 
-    def _lock(self, transaction: str, client: str, sequence: int, steps: Sequence[Step]) -> tuple[Result, list[Change]]:
+    def _lock(self, transaction: str, client: str, sequence: int, steps: Sequence[Step]) -> Response:
         """Vote on a transaction. After a yes vote, the locks are held until the decision arrives, however long that takes."""
         if transaction in self.locked:
             return ["yes", self.locked[transaction]["result"]], []
@@ -231,9 +231,7 @@ class GroupState(Machine):
         result, effect = self._execute(steps)
         return {"keys": sorted(keys), "writes": sorted(writes), "result": result, "effect": effect}
 
-    def _finish(
-        self, transaction: str, client: str, sequence: int, commit: bool, outcome: Result
-    ) -> tuple[Result, list[Change]]:
+    def _finish(self, transaction: str, client: str, sequence: int, commit: bool, outcome: Result) -> Response:
         changes: list[Change] = []
         if transaction in self.locked:
             if commit:
@@ -246,7 +244,7 @@ class GroupState(Machine):
 
     # ---- range moves
 
-    def _give(self, number: int, shares: Sequence[int]) -> tuple[Result, list[Change]]:
+    def _give(self, number: int, shares: Sequence[int]) -> Response:
         """Hand over a range of keys. The result contains the values and the client table, which the new owner needs."""
         if number <= self.given["number"]:
             return (["given", self.given] if number == self.given["number"] else ["old"]), []
@@ -258,7 +256,7 @@ class GroupState(Machine):
 
     def _take(
         self, number: int, shares: Sequence[int], values: Mapping[str, Any], clients: Mapping[str, Any]
-    ) -> tuple[Result, list[Change]]:
+    ) -> Response:
         return ["taken"], [] if number <= self.taken else [["take", number, shares, values, clients]]
 
     # ---- changes

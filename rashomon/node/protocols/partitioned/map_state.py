@@ -28,12 +28,17 @@ class MapState(Machine):
     def __init__(self) -> None:
         self.changes = 0
         """A counter of state changes, which lets the replica detect them. It is not part of the replicated state."""
-        self.version = 0
+        self.restore(None)
+
+    def restore(self, snapshot: Any) -> None:
+        self.changes += 1
+        state = snapshot or {}
+        self.version: int = state.get("version", 0)
         """The version of the map, which is the number of the last completed range move."""
-        self.owners: list[str | None] = list(self.first_owners)
+        self.owners: list[str | None] = state.get("owners", list(self.first_owners))
         """The group that owns each share (hash slot) of the key space."""
-        self.move: dict[str, Any] | None = None
-        self.views: dict[str, Any] = dict(self.first_views)
+        self.move: dict[str, Any] | None = state.get("move")
+        self.views: dict[str, Any] = state.get("views", dict(self.first_views))
         """The current view of each primary-backup group: its number, its primary and its members."""
 
     def problem(self, operation: Operation) -> str | None:
@@ -84,18 +89,6 @@ class MapState(Machine):
 
     def snapshot(self) -> Any:
         return {"version": self.version, "owners": self.owners, "move": self.move, "views": self.views}
-
-    def restore(self, snapshot: Any) -> None:
-        self.changes += 1
-        first: dict[str, Any] = {
-            "version": 0,
-            "owners": list(self.first_owners),
-            "move": None,
-            "views": dict(self.first_views),
-        }
-        state = snapshot or first
-        self.version, self.owners, self.move = state["version"], state["owners"], state["move"]
-        self.views = state["views"]
 
 
 def make_map_state(owners: Sequence[str | None], groups: Mapping[str, Sequence[str]]) -> type[MapState]:

@@ -173,8 +173,7 @@ class NamedPrimary(Protocol):
 
         self.request_from_map("view", value, on_result, self.options.lease_seconds)
         hears = [peer for peer in self.io.peers if self.received_at.get(peer, -math.inf) > limit]
-        for peer in self.io.peers:
-            self.io.send(peer, {"type": "hello", "view": self.number, "hears": hears})
+        self._send_all({"type": "hello", "view": self.number, "hears": hears})
         if self.led:
             self._retransmit()
             self._change_members()
@@ -281,7 +280,7 @@ class NamedPrimary(Protocol):
     def _serve_reads(self) -> None:
         if self.leading and self.io.now() < self.lease_until:
             for request in self.reads:
-                self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+                self._reply_from_machine(request)
             self.reads = []
 
     def _entry_record(self, index: int, command: Operation) -> Record:

@@ -16,6 +16,8 @@ from rashomon.node.protocol import Outcome
 
 Body = dict[str, Any]
 """The `body` of a message."""
+Exchange = Generator[Body, Body, Outcome]
+"""One operation in progress. It yields requests, is resumed with their responses, and returns the outcome."""
 
 TIMEOUT: Final[Body] = {"type": "error", "code": 0, "text": "timeout"}
 
@@ -51,5 +53,5 @@ class MaelstromClient(ABC):
         return []
 
     @abstractmethod
-    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+    def execute(self, operation: Operation) -> Exchange:
         """Perform one operation with one or more requests. Raises `MalformedResponse`."""

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
-
 from rashomon.node.machine import Operation
-from rashomon.node.protocol import Outcome
-from rashomon.simulation.maelstrom.clients.client import Body, MaelstromClient
+from rashomon.simulation.maelstrom.clients.client import Exchange, MaelstromClient
 from rashomon.simulation.maelstrom.clients.responses import as_integer, call
 
 
 class CounterClient(MaelstromClient):
     """Sends `add {delta}` and `read`, which returns the sum as `value`."""
 
-    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+    def execute(self, operation: Operation) -> Exchange:
         if operation["f"] == "add":
             return call({"type": "add", "delta": operation["value"]})
         return call({"type": "read"}, "value", as_integer)

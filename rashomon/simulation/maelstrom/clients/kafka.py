@@ -9,20 +9,19 @@ poll_all     `poll`, from offset 0 until it returns nothing new
 
 from __future__ import annotations
 
-from collections.abc import Generator
 from typing import Any
 
 from rashomon.harness.history.values import show
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
-from rashomon.simulation.maelstrom.clients.client import Body, MaelstromClient, MalformedResponse
+from rashomon.simulation.maelstrom.clients.client import Exchange, MaelstromClient, MalformedResponse
 from rashomon.simulation.maelstrom.clients.responses import as_integer, as_list, call, wrong_type
 
 
 class KafkaClient(MaelstromClient):
     """Sends and polls messages. The workload remembers each consumer's offsets, so this client has no state."""
 
-    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+    def execute(self, operation: Operation) -> Exchange:
         f, key, value = operation["f"], operation["key"], operation["value"]
         if f == "send":
             return call({"type": "send", "key": key, "msg": value}, "offset", as_integer)
@@ -31,11 +30,11 @@ class KafkaClient(MaelstromClient):
         return _poll_and_commit(value) if f == "poll" else _poll_all(key, value)
 
 
-def _poll(offsets: dict[str, int]) -> Generator[Body, Body, Outcome]:
+def _poll(offsets: dict[str, int]) -> Exchange:
     return call({"type": "poll", "offsets": offsets}, "msgs", _as_pairs_by_key)
 
 
-def _poll_and_commit(offsets: dict[str, int]) -> Generator[Body, Body, Outcome]:
+def _poll_and_commit(offsets: dict[str, int]) -> Exchange:
     polled = yield from _poll(offsets)
     if polled.type != "ok" or not polled.result:
         return polled
@@ -44,7 +43,7 @@ def _poll_and_commit(offsets: dict[str, int]) -> Generator[Body, Body, Outcome]:
     return polled if committed.type == "ok" else committed
 
 
-def _poll_all(key: str, limit: int) -> Generator[Body, Body, Outcome]:
+def _poll_all(key: str, limit: int) -> Exchange:
     """Poll a whole log. The limit on its messages, and the check for progress, stop a node that never reports the end."""
     pairs: list[Any] = []
     start = 0

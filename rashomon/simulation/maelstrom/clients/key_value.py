@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
-
 from rashomon.harness.history.maelstrom_messages import ErrorCode, error_code
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
-from rashomon.simulation.maelstrom.clients.client import Body, MaelstromClient
+from rashomon.simulation.maelstrom.clients.client import Body, Exchange, MaelstromClient
 from rashomon.simulation.maelstrom.clients.responses import call, key_in_request, outcome_of
 
 _TIMEOUT_IN_LATENCIES = 10
@@ -24,7 +22,7 @@ class KeyValueClient(MaelstromClient):
     def timeout_seconds(cls, latency_seconds: float) -> float:
         return max(1.0, _TIMEOUT_IN_LATENCIES * latency_seconds)
 
-    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+    def execute(self, operation: Operation) -> Exchange:
         key, value = key_in_request(operation["key"]), operation["value"]
         if operation["f"] == "write":
             return call({"type": "write", "key": key, "value": value})
@@ -33,14 +31,14 @@ class KeyValueClient(MaelstromClient):
         return _read({"type": "read", "key": key})
 
 
-def _read(request: Body) -> Generator[Body, Body, Outcome]:
+def _read(request: Body) -> Exchange:
     response = yield request
     if error_code(response) == ErrorCode.KEY_DOES_NOT_EXIST:
         return Outcome.ok(None)
     return outcome_of(request, response, "value")
 
 
-def _compare_and_set(request: Body) -> Generator[Body, Body, Outcome]:
+def _compare_and_set(request: Body) -> Exchange:
     response = yield request
     if error_code(response) in (ErrorCode.KEY_DOES_NOT_EXIST, ErrorCode.PRECONDITION_FAILED):
         return Outcome.ok(False)

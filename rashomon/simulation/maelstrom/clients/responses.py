@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from typing import Any
 
 from rashomon.harness.history.maelstrom_messages import describe_error, is_definite
 from rashomon.harness.history.values import show
 from rashomon.node.protocol import Outcome
-from rashomon.simulation.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse
+from rashomon.simulation.maelstrom.clients.client import TIMEOUT, Body, Exchange, MalformedResponse
 
 _COMMON_FIELDS = ("type", "msg_id", "in_reply_to")
 _INTEGER_KEY = re.compile(r"0|[1-9][0-9]{0,17}")
@@ -25,7 +25,7 @@ _KINDS_BY_TYPE: dict[type, str] = {
 
 def call(
     request: Body, field: str | None = None, parse: Callable[[Any, str], Any] = lambda value, name: value
-) -> Generator[Body, Body, Outcome]:
+) -> Exchange:
     """Send one request, and return the outcome that `outcome_of` derives from the response."""
     return outcome_of(request, (yield request), field, parse)
 

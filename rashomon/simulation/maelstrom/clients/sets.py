@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Mapping
+from collections.abc import Mapping
 from typing import ClassVar
 
 from rashomon.node.machine import Operation
-from rashomon.node.protocol import Outcome
-from rashomon.simulation.maelstrom.clients.client import Body, MaelstromClient
+from rashomon.simulation.maelstrom.clients.client import Body, Exchange, MaelstromClient
 from rashomon.simulation.maelstrom.clients.responses import as_list, call
 from rashomon.simulation.maelstrom.topology import neighbors
 
@@ -21,7 +20,7 @@ class BroadcastClient(MaelstromClient):
     def setup_requests(self) -> list[Body]:
         return [{"type": "topology", "topology": neighbors(self.topology, self.nodes)}]
 
-    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+    def execute(self, operation: Operation) -> Exchange:
         if operation["f"] in ("broadcast", "add"):
             return call({"type": "broadcast", "message": operation["value"]})
         return call({"type": "read"}, "messages", as_list)
@@ -30,7 +29,7 @@ class BroadcastClient(MaelstromClient):
 class GrowOnlySetClient(MaelstromClient):
     """Sends `add {element}` and `read`, which returns the elements as `value`."""
 
-    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+    def execute(self, operation: Operation) -> Exchange:
         if operation["f"] == "add":
             return call({"type": "add", "element": operation["value"]})
         return call({"type": "read"}, "value", as_list)

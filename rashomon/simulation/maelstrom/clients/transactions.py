@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
 from functools import partial
 from typing import Any
 
 from rashomon.harness.history.values import canonical, show
 from rashomon.node.machine import Operation
-from rashomon.node.protocol import Outcome
-from rashomon.simulation.maelstrom.clients.client import Body, MaelstromClient, MalformedResponse
+from rashomon.simulation.maelstrom.clients.client import Exchange, MaelstromClient, MalformedResponse
 from rashomon.simulation.maelstrom.clients.responses import as_list, call, key_in_request, wrong_type
 
 
 class TransactionClient(MaelstromClient):
     """Sends `txn {txn}`, and expects the same steps in `txn_ok {txn}`, with the values of the reads filled in."""
 
-    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+    def execute(self, operation: Operation) -> Exchange:
         steps = [[f, key_in_request(key), value] for f, key, value in operation["value"]]
         return call({"type": "txn", "txn": steps}, "txn", partial(self._completed_steps, steps))
 

@@ -5,7 +5,7 @@ The process N of the history is the client `cN`. Each client numbers its request
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
@@ -14,14 +14,16 @@ from rashomon.harness.history.operation_errors import REFUSED, no_response
 from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
+from rashomon.node.protocols.pending import RequestId
 from rashomon.simulation.maelstrom.clients import CLIENTS
-from rashomon.simulation.maelstrom.clients.client import TIMEOUT, Body, MaelstromClient, MalformedResponse
+from rashomon.simulation.maelstrom.clients.client import TIMEOUT, Body, Exchange, MaelstromClient, MalformedResponse
 from rashomon.simulation.maelstrom.system import MaelstromOptions
 from rashomon.simulation.simulator.event_loop import SECOND
 from rashomon.simulation.simulator.programs import mistakes
 from rashomon.simulation.simulator.programs.messages import decode_body, encode_json
 from rashomon.simulation.simulator.programs.node import Node
 from rashomon.simulation.simulator.programs.router import HOP_NS, Router
+from rashomon.simulation.simulator.replica import OnOutcome
 from rashomon.simulation.simulator.world import BaseWorld
 
 
@@ -31,8 +33,8 @@ class _OperationInProgress:
     process: str
     number: int
     operation: Operation
-    steps: Generator[Body, Body, Outcome]
-    on_outcome: Callable[[Outcome], None]
+    steps: Exchange
+    on_outcome: OnOutcome
     request_type: str = ""
     """The type of the latest request."""
     requests: int = 0
@@ -65,7 +67,7 @@ class ProgramClients:
     def __init__(
         self, world: BaseWorld, router: Router, nodes: Mapping[str, Node], spec: RunSpec, options: MaelstromOptions
     ) -> None:
-        self.pending_setups: dict[tuple[str, int], SetupRequest] = {}
+        self.pending_setups: dict[RequestId, SetupRequest] = {}
         """The setup requests that have no response yet, by client and `msg_id`."""
         self.first_request: SentRequest | None = None
         """The first request of an operation that has reached a node."""
@@ -81,10 +83,10 @@ class ProgramClients:
         self._timeout_error = no_response(spec.clients.timeout_seconds)
         self._workload_clients: dict[tuple[str, str], MaelstromClient] = {}
         self._last_ids: dict[str, int] = {}
-        self._setup_types: dict[tuple[str, int], str] = {}
+        self._setup_types: dict[RequestId, str] = {}
         """The type of every setup request so far, by client and `msg_id`."""
-        self._pending: dict[tuple[str, int], _OperationInProgress] = {}
-        self._held: dict[str, list[tuple[tuple[str, int], bytes]]] = {name: [] for name in nodes}
+        self._pending: dict[RequestId, _OperationInProgress] = {}
+        self._held: dict[str, list[tuple[RequestId, bytes]]] = {name: [] for name in nodes}
         """The requests that wait for each node to finish its setup."""
 
     def _next_id(self, client: str) -> int:
@@ -126,9 +128,7 @@ class ProgramClients:
 
     # ---- operations
 
-    def send(
-        self, replica: str, process: str, number: int, operation: Operation, on_outcome: Callable[[Outcome], None]
-    ) -> None:
+    def send(self, replica: str, process: str, number: int, operation: Operation, on_outcome: OnOutcome) -> None:
         """Perform an operation without retrying. `process` is the client's name in the engine, such as `p3`."""
         client = self._workload_clients.get((process, replica))
         if client is None:
@@ -169,7 +169,7 @@ class ProgramClients:
             outcome = Outcome(outcome.type, error=self._timeout_error)
         progress.on_outcome(outcome)
 
-    def _arrive(self, progress: _OperationInProgress, key: tuple[str, int], line: bytes) -> None:
+    def _arrive(self, progress: _OperationInProgress, key: RequestId, line: bytes) -> None:
         """Deliver a request to its node. Duplicates are dropped, as in TCP, because an operation must happen at most once."""
         node = progress.node
         if progress.arrived >= key[1]:
@@ -185,7 +185,7 @@ class ProgramClients:
         elif node.process is not None:
             self._held[node.name].append((key, line))
 
-    def _time_out(self, key: tuple[str, int]) -> None:
+    def _time_out(self, key: RequestId) -> None:
         if (progress := self._pending.pop(key, None)) is not None:
             for node in self._nodes.values():  # the response may depend on any node
                 node.check_timed_out_request(self._world.loop.now - self._timeout_ns)
@@ -229,7 +229,7 @@ class ProgramClients:
         if setup_type and pending and response.get("type") == f"{pending.request_type}_ok":
             raise mistakes.stale_in_reply_to(sender, line, pending.request_type, setup_type)
 
-    def _receive(self, key: tuple[str, int], sender: str, line: bytes, response: Body) -> None:
+    def _receive(self, key: RequestId, sender: str, line: bytes, response: Body) -> None:
         progress = self._pending.pop(key, None)
         if progress is None:  # the request has timed out, or already has a response
             return

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 from rashomon.faults.cluster import ClockReading, ClusterError, ReplicaState, WipeResult
+from rashomon.faults.targets import Status
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.death import Death
@@ -55,7 +55,7 @@ class ProgramCluster(BaseCluster):
         except ProgramMistake as mistake:  # in the last output of a program that has exited
             self.world.fail(mistake)
 
-    def status(self, replica: str) -> dict[str, Any] | None:
+    def status(self, replica: str) -> Status | None:
         """Return an empty status for a node that is up and has responded to `init`. The protocol has no status request."""
         return {} if self.state(replica) == "up" and self.nodes[replica].is_ready else None
 

@@ -21,9 +21,9 @@ from rashomon.harness.systems.executables import clients
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_client import OperationFormat, parse_response, response_seconds
 from rashomon.node.machine import Operation
-from rashomon.node.protocol import Outcome
 from rashomon.secrets.redact import redact
 from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND
+from rashomon.simulation.simulator.replica import OnOutcome
 from rashomon.simulation.simulator.servers.machine import ServerMachine
 from rashomon.simulation.simulator.servers.stack import HUNG_UP, READABLE, WRITABLE, FarEnd
 
@@ -190,9 +190,7 @@ class OperationSender:
         self._format = OperationFormat("", "simulated")
         self._timeout_seconds = timeout_seconds
 
-    def send(
-        self, replica: str, client: str, number: int, operation: Operation, on_outcome: Callable[[Outcome], None]
-    ) -> None:
+    def send(self, replica: str, client: str, number: int, operation: Operation, on_outcome: OnOutcome) -> None:
         def on_response(response: Response) -> None:
             outcome = self._format.outcome(operation, response)
             if outcome.type == "info":  # the client continues under a new name, if at all

@@ -9,7 +9,7 @@ from typing import Any, Literal
 from rashomon.faults import timing
 from rashomon.faults.cluster import CLIENT, ClusterError, DiskState, MemberChange, ReplicaState, WipeResult
 from rashomon.faults.restarts import Shutdown
-from rashomon.faults.targets import reported_members
+from rashomon.faults.targets import Status, reported_members
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters import health
 from rashomon.harness.clusters.membership import ClusterMembership
@@ -80,10 +80,10 @@ class ServerCluster(BaseCluster):
     def state(self, replica: str) -> ReplicaState:
         return self._replicas.state(replica)
 
-    def status(self, replica: str) -> dict[str, Any] | None:
+    def status(self, replica: str) -> Status | None:
         return self._replicas.status(replica)
 
-    def last_status(self, replica: str) -> dict[str, Any] | None:
+    def last_status(self, replica: str) -> Status | None:
         return self.status(replica)
 
     def is_starting(self, replica: str) -> bool:

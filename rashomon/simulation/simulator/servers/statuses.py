@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, Literal
+from typing import Literal
 
+from rashomon.faults.targets import Status
 from rashomon.faults.timing import wait_until
 from rashomon.harness.history.operation_errors import connect_failure
 from rashomon.harness.systems.external import ExternalSystem
@@ -40,7 +41,7 @@ class StatusPoller:
         self._loop = site.world.loop
         self._system = system
         self._replicas = replicas
-        self._statuses: dict[str, tuple[int, dict[str, Any] | None]] = {}
+        self._statuses: dict[str, tuple[int, Status | None]] = {}
         """The last status of each replica, with its number of wakings at the time of the request."""
         self._responded_at: dict[str, int] = {}
         self._polls: Counter[str] = Counter()
@@ -49,7 +50,7 @@ class StatusPoller:
         for name in filter(self._system.serves_clients, self._replicas):
             self._poll(name)
 
-    def status(self, name: str) -> dict[str, Any] | None:
+    def status(self, name: str) -> Status | None:
         replica, (wakings, status) = self._replicas[name], self._statuses.get(name, (0, None))
         return status if replica.state == "up" and replica.wakings == wakings else None
 
@@ -94,7 +95,7 @@ class StatusPoller:
         members: list[str] = (self.status(name) or {}).get("members", [])
         return members if set(members) == set(self._replicas) else []
 
-    def _finish(self, name: str, wakings: int, status: dict[str, Any], response: Response) -> None:
+    def _finish(self, name: str, wakings: int, status: Status, response: Response) -> None:
         is_steady = "ok" in response and status == self.status(name) and not self.is_eager
         self._statuses[name] = wakings, status if "ok" in response else None
         if "ok" in response:
@@ -109,7 +110,7 @@ class PolledSystem(ExternalSystem):
 
     poller: StatusPoller
 
-    def status(self, place: Place) -> dict[str, Any] | None:
+    def status(self, place: Place) -> Status | None:
         if self._is_idle(place.replica) or not self.serves_clients(place.replica):
             return {"role": None, "leader": None}
         if (status := self.poller.status(place.replica)) is None:

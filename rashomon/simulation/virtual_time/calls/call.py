@@ -26,7 +26,10 @@ from rashomon.simulation.virtual_time.program import TracedProgram
 from rashomon.simulation.virtual_time.tasks import TracedThread
 
 WaitingResult: TypeAlias = Generator[None, None, int | None]
-CallHandler: TypeAlias = Callable[["SystemCall"], "int | WaitingResult | None"]
+HandlerResult: TypeAlias = int | WaitingResult | None
+CallHandler: TypeAlias = Callable[["SystemCall"], HandlerResult]
+HandlerTable: TypeAlias = dict[int, CallHandler]
+"""The handler of each system call, by its number."""
 
 _arguments_of = itemgetter(*x86_64.ARGUMENT_REGISTERS)
 
@@ -50,7 +53,7 @@ class SystemCall:
         tracee.load_registers()
         self.number: int = tracee.registers[x86_64.ORIG_RAX]
         self.arguments: tuple[int, ...] = _arguments_of(tracee.registers)
-        """All six argument registers, as signed 64-bit numbers. Use `linux.int32` for an argument of type `int`."""
+        """All six argument registers, as signed 64-bit numbers. Use `int_argument` for an argument of type `int`."""
         self.entered = False
         """True once the thread has left the seccomp stop. From then on, the handler must return a number."""
 
@@ -59,6 +62,10 @@ class SystemCall:
         """The machine of a server. Only the handlers in `server/` may use it."""
         assert self.program.host is not None
         return self.program.host
+
+    def int_argument(self, index: int) -> int:
+        """Return the argument at `index`, which has the C type `int`."""
+        return int32(self.arguments[index])
 
     def descriptor(self, index: int) -> DescriptorCopy | None:
         """Return the copy of the descriptor that is the argument at `index`, or None if that is not open."""

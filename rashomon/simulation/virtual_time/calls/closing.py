@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rashomon.harness.linux import int32
 from rashomon.harness.linux.x86_64 import Syscall
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall
+from rashomon.simulation.virtual_time.calls.call import HandlerTable, SystemCall
 from rashomon.simulation.virtual_time.calls.timer_files import release_closed_timers, timer_file_of
 
 _UNSIGNED = 0xFFFFFFFF
@@ -24,7 +24,7 @@ def _forget(call: SystemCall, first: int, last: int) -> int | None:
     return result
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     Syscall.CLOSE: lambda call: _forget(call, call.arguments[0], call.arguments[0]),
     Syscall.DUP2: lambda call: _forget(call, call.arguments[1], call.arguments[1]),
     Syscall.DUP3: lambda call: _forget(call, call.arguments[1], call.arguments[1]),

@@ -7,7 +7,7 @@ import struct
 
 from rashomon.harness.linux import MILLISECOND, SIGCHLD
 from rashomon.harness.linux.x86_64 import Syscall
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall, unsupported_call
+from rashomon.simulation.virtual_time.calls.call import HandlerTable, SystemCall, unsupported_call
 from rashomon.simulation.virtual_time.calls.futexes import wake_joiner
 from rashomon.simulation.virtual_time.calls.timer_files import release_closed_timers
 from rashomon.simulation.virtual_time.program import TracedProgram
@@ -83,4 +83,4 @@ def _exit(call: SystemCall) -> None:
     raise ThreadEnded
 
 
-HANDLERS: dict[int, CallHandler] = {Syscall.EXIT: _exit}
+HANDLERS: HandlerTable = {Syscall.EXIT: _exit}

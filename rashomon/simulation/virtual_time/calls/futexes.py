@@ -14,7 +14,12 @@ from pathlib import Path
 from rashomon.harness.linux import ERESTARTSYS, int32
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.node_processes.process import VirtualTimeUnavailable
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import (
+    HandlerResult,
+    HandlerTable,
+    SystemCall,
+    WaitingResult,
+)
 from rashomon.simulation.virtual_time.calls.waiting import WaitEnd, wait_until
 from rashomon.simulation.virtual_time.clocks import ClockDeadline
 from rashomon.simulation.virtual_time.program import FutexWaiter, TracedProgram
@@ -59,7 +64,7 @@ def wake_joiner(program: TracedProgram, process: TracedProcess, address: int) ->
     _wake(program, (process.virtual_id, address), 1)
 
 
-def _futex(call: SystemCall) -> int | WaitingResult | None:
+def _futex(call: SystemCall) -> HandlerResult:
     address, operation, value, _, _, last = call.arguments
     command = int32(operation) & ~(_PRIVATE_FLAG | _CLOCK_REALTIME_FLAG)
     bitset = int32(last) if command in (_WAIT_BITSET, _WAKE_BITSET) else _MATCH_ANY
@@ -154,4 +159,4 @@ def _wake_op(call: SystemCall) -> int:
     return woken
 
 
-HANDLERS: dict[int, CallHandler] = {Syscall.FUTEX: _futex}
+HANDLERS: HandlerTable = {Syscall.FUTEX: _futex}

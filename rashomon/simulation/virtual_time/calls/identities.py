@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import errno
 
-from rashomon.harness.linux import int32
 from rashomon.harness.linux.x86_64 import Syscall
-from rashomon.simulation.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
+from rashomon.simulation.virtual_time.calls.call import CallFailed, HandlerTable, SystemCall
 from rashomon.simulation.virtual_time.tasks import TracedProcess
 
 _INIT_PID = 1
@@ -40,8 +39,8 @@ _ID_ARGUMENT: dict[int, int] = {
 
 def _translate_id(call: SystemCall) -> int | None:
     index = _ID_ARGUMENT[call.number]
-    virtual_id = int32(call.arguments[index])
-    if not virtual_id or (index == 1 and int32(call.arguments[0]) != _PROCESS_SELECTOR[call.number]):
+    virtual_id = call.int_argument(index)
+    if not virtual_id or (index == 1 and call.int_argument(0) != _PROCESS_SELECTOR[call.number]):
         return None
     real_id = call.program.real_id(virtual_id)
     return -errno.ESRCH if real_id is None else call.execute_with(index, real_id)
@@ -58,7 +57,7 @@ def capabilities(call: SystemCall) -> int:
 
 
 def _named_process(call: SystemCall) -> TracedProcess:
-    process = call.program.processes.get(int32(call.arguments[0]) or call.process.virtual_id)
+    process = call.program.processes.get(call.int_argument(0) or call.process.virtual_id)
     if process is None:
         raise CallFailed(errno.ESRCH)
     return process
@@ -78,12 +77,12 @@ def _set_tid_address(call: SystemCall) -> int:
 
 
 def _setpgid(call: SystemCall) -> int:
-    if int32(call.arguments[1]) < 0:
+    if call.int_argument(1) < 0:
         return -errno.EINVAL
     process = _named_process(call)
     if process is not call.process and process.parent is not call.process:
         return -errno.ESRCH
-    group_id = int32(call.arguments[1]) or process.virtual_id
+    group_id = call.int_argument(1) or process.virtual_id
     groups = {other.group_id for other in call.program.processes.values() if other.session_id == process.session_id}
     is_in_session = process.session_id == call.process.session_id and group_id in {process.virtual_id, *groups}
     if process.session_id == process.virtual_id or not is_in_session:
@@ -100,7 +99,7 @@ def _setsid(call: SystemCall) -> int:
     return process.session_id
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     **dict.fromkeys(_ID_ARGUMENT, _translate_id),
     **dict.fromkeys((Syscall.CAPGET, Syscall.CAPSET), capabilities),
     Syscall.GETPID: lambda call: call.process.virtual_id,

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from rashomon.harness import linux
 from rashomon.harness.linux import x86_64
 from rashomon.harness.linux.x86_64 import RAX, RCX, RDX, RIP, Syscall
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall
+from rashomon.simulation.virtual_time.calls.call import HandlerTable, SystemCall
 from rashomon.simulation.virtual_time.calls.transfers import fill_randomly
 from rashomon.simulation.virtual_time.program import TracedProgram
 from rashomon.simulation.virtual_time.tasks import TracedThread
@@ -70,7 +70,7 @@ HIDDEN_PATHS = (
 
 
 def _getrandom(call: SystemCall) -> int:
-    if linux.int32(call.arguments[2]) & ~_GETRANDOM_FLAGS:
+    if call.int_argument(2) & ~_GETRANDOM_FLAGS:
         return -errno.EINVAL
     return fill_randomly(call, [(call.arguments[0], call.arguments[1])])
 
@@ -135,7 +135,7 @@ def _restore_segv_action(thread: TracedThread) -> None:
         tracee.block_signals(tracee.blocked_signals() | bit)
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     Syscall.GETRANDOM: _getrandom,
     Syscall.SCHED_GETAFFINITY: _sched_getaffinity,
     Syscall.SCHED_SETAFFINITY: lambda _: 0,

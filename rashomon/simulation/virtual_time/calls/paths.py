@@ -12,7 +12,7 @@ import re
 
 from rashomon.harness import linux
 from rashomon.harness.linux.x86_64 import Syscall
-from rashomon.simulation.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
+from rashomon.simulation.virtual_time.calls.call import CallFailed, HandlerTable, SystemCall
 from rashomon.simulation.virtual_time.calls.machine import HIDDEN_PATHS, REPLACED_FILES
 from rashomon.simulation.virtual_time.calls.path_uses import use_of_path
 from rashomon.simulation.virtual_time.file_view import GENERATED_INODE, VIRTUAL_RUN_DIRECTORY
@@ -60,7 +60,7 @@ def path_index(call: SystemCall) -> int:
 def path_for_tracer(call: SystemCall, path: bytes, index: int = 0) -> bytes:
     """Return an absolute path for a real path that the call has in the argument `index`, and that may be relative."""
     has_descriptor = index > 0 and call.number not in _WITHOUT_DIRECTORY_DESCRIPTOR
-    descriptor = linux.int32(call.arguments[index - 1]) if has_descriptor else AT_FDCWD
+    descriptor = call.int_argument(index - 1) if has_descriptor else AT_FDCWD
     link = b"cwd" if descriptor == AT_FDCWD else b"fd/%d" % descriptor
     return path if path.startswith(b"/") else b"/proc/%d/%b/%b" % (call.tracee.tid, link, path)
 
@@ -164,7 +164,7 @@ def _getcwd(call: SystemCall) -> int:
     return len(path)
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     **dict.fromkeys(_PATH_ARGUMENTS, use_path),
     Syscall.OPEN: open_file,
     Syscall.OPENAT: open_file,

@@ -22,7 +22,7 @@ from rashomon.harness.linux import (
     int32,
 )
 from rashomon.harness.linux.x86_64 import Syscall
-from rashomon.simulation.virtual_time.calls.call import CallFailed, CallHandler, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import CallFailed, HandlerTable, SystemCall, WaitingResult
 from rashomon.simulation.virtual_time.calls.waiting import WaitEnd, wait_until
 from rashomon.simulation.virtual_time.clocks import NEVER, ClockDeadline
 from rashomon.simulation.virtual_time.go_runtime import epoll_delay_ns
@@ -125,7 +125,7 @@ def _finish(
     return result
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     Syscall.EPOLL_WAIT: _epoll_wait,
     Syscall.EPOLL_PWAIT: _epoll_wait,
     Syscall.EPOLL_PWAIT2: _epoll_wait,

@@ -12,7 +12,7 @@ from rashomon.harness.linux.tracing import SYSCALL_STOP, BadAddress, Tracee, Tra
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.node_processes.process import VirtualTimeUnavailable
 from rashomon.simulation.virtual_time import startup
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import HandlerTable, SystemCall, WaitingResult
 from rashomon.simulation.virtual_time.calls.exits import resume_vfork_caller
 from rashomon.simulation.virtual_time.calls.paths import translate_paths
 from rashomon.simulation.virtual_time.calls.signals import SIGINFO_HEADER, virtual_siginfo
@@ -183,7 +183,7 @@ def _waitid(call: SystemCall) -> WaitingResult:
     return result
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     **dict.fromkeys((Syscall.CLONE, Syscall.FORK, Syscall.VFORK), _clone),
     **dict.fromkeys((Syscall.EXECVE, Syscall.EXECVEAT), lambda call: replace_program(call, translate_paths(call))),
     Syscall.WAIT4: _wait4,

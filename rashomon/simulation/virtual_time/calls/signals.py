@@ -16,7 +16,7 @@ from rashomon.harness.linux import int32
 from rashomon.harness.linux.tracing import TraceeDied
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.node_processes.process import VirtualTimeUnavailable
-from rashomon.simulation.virtual_time.calls.call import CallFailed, CallHandler, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import CallFailed, HandlerTable, SystemCall, WaitingResult
 from rashomon.simulation.virtual_time.calls.exits import end_process, notice_signals
 from rashomon.simulation.virtual_time.calls.waiting import WaitEnd, wait_until
 from rashomon.simulation.virtual_time.program import TracedProgram
@@ -125,7 +125,7 @@ def _has_default_action(process: TracedProcess, number: int) -> bool:
 
 def _kill(call: SystemCall) -> int:
     """Signal a process or a group. Processes outside the program do not exist for it."""
-    pid, number = int32(call.arguments[0]), call.arguments[1]
+    pid, number = call.int_argument(0), call.arguments[1]
     processes = call.program.processes.values()
     if pid == call.program.harness_id:
         return -errno.EPERM if int32(number) else 0
@@ -195,7 +195,7 @@ def _sigtimedwait(call: SystemCall) -> WaitingResult:
     return result
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     Syscall.KILL: _kill,
     Syscall.TKILL: _tkill,
     Syscall.TGKILL: _tgkill,

@@ -7,7 +7,7 @@ import errno
 from rashomon.harness.linux import MICROSECOND, SECOND, int32
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.node_processes.process import VirtualTimeUnavailable
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import HandlerTable, SystemCall, WaitingResult
 from rashomon.simulation.virtual_time.calls.waiting import WaitEnd, wait_until
 from rashomon.simulation.virtual_time.clocks import MONOTONIC_CLOCK_IDS, WALL_CLOCK_IDS, ClockDeadline, is_cpu_clock
 from rashomon.simulation.virtual_time.go_runtime import nap_delay_ns
@@ -58,7 +58,7 @@ def _sched_yield(call: SystemCall) -> WaitingResult:
 
 
 def _clock_gettime(call: SystemCall) -> int:
-    clock_id, clock = int32(call.arguments[0]), call.program.clock
+    clock_id, clock = call.int_argument(0), call.program.clock
     if is_cpu_clock(clock_id):
         call.write_time(call.arguments[1], clock.read_cpu_time())
     elif clock_id in WALL_CLOCK_IDS | MONOTONIC_CLOCK_IDS:
@@ -70,7 +70,7 @@ def _clock_gettime(call: SystemCall) -> int:
 
 def _clock_getres(call: SystemCall) -> int | None:
     """Handle the CPU-time clocks, whose IDs can contain a virtual ID."""
-    if not is_cpu_clock(int32(call.arguments[0])):
+    if not is_cpu_clock(call.int_argument(0)):
         return None
     call.write_time(call.arguments[1], 1)
     return 0
@@ -111,7 +111,7 @@ def _set_time(call: SystemCall) -> int:
     return -errno.EPERM
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     Syscall.NANOSLEEP: _nanosleep,
     Syscall.CLOCK_NANOSLEEP: _clock_nanosleep,
     Syscall.SCHED_YIELD: _sched_yield,

@@ -24,7 +24,7 @@ from rashomon.simulation.virtual_time.calls import (
     timers,
     transfers,
 )
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall, unsupported_call
+from rashomon.simulation.virtual_time.calls.call import CallHandler, HandlerTable, SystemCall, unsupported_call
 
 _ABSENT = (Syscall.CLONE3, Syscall.RSEQ)  # rseq would reveal the number of the real CPU
 """Calls that fail with ENOSYS. The C library does without them."""
@@ -67,7 +67,7 @@ def deny(call: SystemCall) -> int:
     return -errno.ENOSYS
 
 
-_ALWAYS_TRACED: dict[int, CallHandler] = {
+_ALWAYS_TRACED: HandlerTable = {
     **closing.HANDLERS,
     **exits.HANDLERS,
     **futexes.HANDLERS,
@@ -104,7 +104,7 @@ class CallTable:
         )
 
     @cached_property
-    def handlers(self) -> dict[int, CallHandler]:
+    def handlers(self) -> HandlerTable:
         return {**self.always_traced, **{number: handler for number, (handler, _) in self.conditional.items()}}
 
     @cached_property

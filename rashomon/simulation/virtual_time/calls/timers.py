@@ -14,7 +14,7 @@ from rashomon.harness import linux
 from rashomon.harness.linux import MICROSECOND, SECOND, int32
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.node_processes.process import VirtualTimeUnavailable
-from rashomon.simulation.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
+from rashomon.simulation.virtual_time.calls.call import CallFailed, HandlerTable, SystemCall
 from rashomon.simulation.virtual_time.calls.signals import SI_KERNEL, SI_TIMER, post_signal, timers_with_pending_signal
 from rashomon.simulation.virtual_time.calls.sleeping import TIMER_ABSTIME
 from rashomon.simulation.virtual_time.calls.timer_files import reset_counter, timer_file_of
@@ -83,7 +83,7 @@ def _setitimer(call: SystemCall) -> int:
 
 
 def _getitimer(call: SystemCall) -> int:
-    return _report(call, _interval_timer(call, int32(call.arguments[0])), call.arguments[1], MICROSECOND)
+    return _report(call, _interval_timer(call, call.int_argument(0)), call.arguments[1], MICROSECOND)
 
 
 def _timer_create(call: SystemCall) -> int:
@@ -119,7 +119,7 @@ def _timer_create(call: SystemCall) -> int:
 
 
 def _posix_timer(call: SystemCall) -> ProgramTimer:
-    timer = call.process.posix_timers.get(int32(call.arguments[0]))
+    timer = call.process.posix_timers.get(call.int_argument(0))
     if timer is None:
         raise CallFailed(errno.EINVAL)
     return timer
@@ -127,12 +127,12 @@ def _posix_timer(call: SystemCall) -> ProgramTimer:
 
 def _timer_delete(call: SystemCall) -> int:
     call.program.scheduler.set_timer(_posix_timer(call), None)
-    del call.process.posix_timers[int32(call.arguments[0])]
+    del call.process.posix_timers[call.int_argument(0)]
     return 0
 
 
 def _timerfd_create(call: SystemCall) -> int:
-    clock_id, flags = int32(call.arguments[0]), call.arguments[1]
+    clock_id, flags = call.int_argument(0), call.arguments[1]
     if clock_id not in WALL_CLOCK_IDS | MONOTONIC_CLOCK_IDS:
         return -errno.EINVAL
     number = call.execute(0, flags, number=Syscall.EVENTFD2)  # TFD_NONBLOCK and TFD_CLOEXEC equal the flags of eventfd
@@ -146,7 +146,7 @@ def _timerfd_create(call: SystemCall) -> int:
 
 
 def _timer_file(call: SystemCall) -> TimerFile:
-    number = int32(call.arguments[0])
+    number = call.int_argument(0)
     if call.process.descriptors.get(number) is None:
         raise CallFailed(errno.EBADF)
     if (timer_file := timer_file_of(call, number)) is None:
@@ -160,7 +160,7 @@ def _timerfd_settime(call: SystemCall) -> int:
     return _set(call, timer_file.timer, *call.arguments[1:4])
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     Syscall.ALARM: _alarm,
     Syscall.SETITIMER: _setitimer,
     Syscall.GETITIMER: _getitimer,

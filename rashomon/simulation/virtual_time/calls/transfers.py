@@ -17,7 +17,13 @@ from rashomon.harness import linux
 from rashomon.harness.linux import POLLERR, POLLHUP, POLLIN, POLLOUT, int32
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.node_processes.process import OnOutput, VirtualTimeUnavailable
-from rashomon.simulation.virtual_time.calls.call import CallFailed, CallHandler, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import (
+    CallFailed,
+    HandlerResult,
+    HandlerTable,
+    SystemCall,
+    WaitingResult,
+)
 from rashomon.simulation.virtual_time.calls.waiting import WaitEnd, wait_until
 from rashomon.simulation.virtual_time.clocks import ClockDeadline
 from rashomon.simulation.virtual_time.descriptors import DescriptorCopy, OpenFileKind
@@ -107,7 +113,7 @@ def _reject_outside_fifo(call: SystemCall, file: DescriptorCopy) -> None:
         raise VirtualTimeUnavailable("the program uses a named pipe outside its working directory")
 
 
-def read(call: SystemCall) -> int | WaitingResult | None:
+def read(call: SystemCall) -> HandlerResult:
     file = call.descriptor(0)
     if file is None or file.kind is OpenFileKind.STORAGE:
         return None
@@ -124,7 +130,7 @@ def read(call: SystemCall) -> int | WaitingResult | None:
 
 
 def read_when_ready(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
-    files = {int32(call.arguments[0]): READABLE}
+    files = {call.int_argument(0): READABLE}
     if not may_block(call, file):
         yield from wait_until(call, call.program.clock.after(0), files=files)  # counts as a poll
         return None
@@ -140,7 +146,7 @@ def read_when_ready(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
 
 def is_readable(call: SystemCall) -> bool:
     """Return whether a read from the call's descriptor would return without waiting."""
-    return call.process.descriptors.watch({int32(call.arguments[0]): READABLE}).ready()
+    return call.process.descriptors.watch({call.int_argument(0): READABLE}).ready()
 
 
 def receive_from(call: SystemCall, sender: Callable[[], bytes]) -> int:
@@ -179,7 +185,7 @@ def unfinished(call: SystemCall, end: WaitEnd, deadline: ClockDeadline | None) -
     return -errno.EINTR if deadline else call.fail_with_restart(linux.ERESTARTSYS)
 
 
-def write(call: SystemCall) -> int | WaitingResult | None:
+def write(call: SystemCall) -> HandlerResult:
     file = call.descriptor(0)
     if file is None or file.kind in (OpenFileKind.STORAGE, OpenFileKind.RANDOM):
         return None
@@ -221,7 +227,7 @@ def _deliver(call: SystemCall, receiver: OnOutput) -> int:
 def _write_all(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
     deadline = socket_deadline(call, file, socket.SO_SNDTIMEO)
     if _has_address_or_control_data(call):
-        files = {int32(call.arguments[0]): WRITABLE}
+        files = {call.int_argument(0): WRITABLE}
         return -errno.EAGAIN if (yield from wait_until(call, deadline, files=files)) is WaitEnd.TIMED_OUT else None
     return (yield from _write_chunks(call, deadline))
 
@@ -232,7 +238,7 @@ def write_stream(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
     deadline = socket_deadline(call, file, socket.SO_SNDTIMEO) if is_blocking else call.program.clock.after(0)
     if call.number != Syscall.SENDFILE:
         return (yield from _write_chunks(call, deadline))
-    number = int32(call.arguments[0])
+    number = call.int_argument(0)
     if (end := (yield from wait_until(call, deadline, files={number: WRITABLE}))) is not WaitEnd.READY:
         return unfinished(call, end, deadline)
     if call.process.descriptors.get(number) is not file:
@@ -266,7 +272,7 @@ def _write_chunk(
     call: SystemCall, chunk: bytes, deadline: ClockDeadline | None
 ) -> Generator[None, None, tuple[int, WaitEnd | None]]:
     """Write bytes, waiting for space as needed. Return how many were written, and why writing ended, or None after an error."""
-    number = int32(call.arguments[0])
+    number = call.int_argument(0)
     written = 0
     while file := call.process.descriptors.get(number):
         # The program shares this flag, but none of its threads runs meanwhile. Python ignores SIGPIPE.
@@ -294,7 +300,7 @@ def splice(call: SystemCall) -> WaitingResult:
     call.program.pipes.is_used = True
     call.program.pipes.drain_if_used()
     if call.number in (Syscall.SPLICE, Syscall.TEE):
-        number = int32(call.arguments[0])
+        number = call.int_argument(0)
         if (file := call.process.descriptors.get(number)) and os.get_blocking(file.descriptor):
             flags = call.arguments[5 if call.number == Syscall.SPLICE else 3]
             is_poll = flags & _SPLICE_F_NONBLOCK and file.kind is not OpenFileKind.SOCKET
@@ -329,7 +335,7 @@ def _connect(call: SystemCall) -> int:
     return result
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     **dict.fromkeys((Syscall.READ, Syscall.READV, Syscall.PREAD64, Syscall.RECVFROM, Syscall.RECVMSG), read),
     # A listening socket is readable if a connection is waiting.
     **dict.fromkeys((Syscall.ACCEPT, Syscall.ACCEPT4), read),

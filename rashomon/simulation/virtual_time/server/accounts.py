@@ -9,7 +9,7 @@ import errno
 
 from rashomon.harness.linux import int32
 from rashomon.harness.linux.x86_64 import Syscall
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall
+from rashomon.simulation.virtual_time.calls.call import HandlerTable, SystemCall
 from rashomon.simulation.virtual_time.calls.identities import capabilities
 
 _UTSNAME_FIELD_SIZE = 65
@@ -35,7 +35,7 @@ def _get_ids(call: SystemCall) -> int:
 
 def _set_user(call: SystemCall) -> int:
     """Let root become another user. The change applies to all processes of the program."""
-    user_id = int32(call.arguments[0 if call.number == Syscall.SETUID else 1])
+    user_id = call.int_argument(0 if call.number == Syscall.SETUID else 1)
     if user_id in (-1, call.host.user_id):
         return 0
     if call.host.user_id:
@@ -77,7 +77,7 @@ _WITHOUT_EFFECT = """SETGID SETREGID SETRESGID SETGROUPS GETGROUPS CHOWN LCHOWN 
     SCHED_SETPARAM SCHED_SETATTR IOPRIO_SET CAPSET MLOCK MLOCKALL MLOCK2 SETHOSTNAME"""
 """The calls whose result would depend on the real user's privileges. They all succeed."""
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     Syscall.UNAME: _uname,
     **dict.fromkeys((Syscall.GETUID, Syscall.GETEUID, Syscall.GETGID, Syscall.GETEGID), lambda call: call.host.user_id),
     **dict.fromkeys((Syscall.GETRESUID, Syscall.GETRESGID), _get_ids),

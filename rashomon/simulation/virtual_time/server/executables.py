@@ -9,7 +9,7 @@ from pathlib import Path
 
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.virtual_time.calls import paths, processes
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall
+from rashomon.simulation.virtual_time.calls.call import HandlerTable, SystemCall
 
 _FIRST_LINE_BYTES = 256
 
@@ -52,4 +52,4 @@ def _store_script_arguments(call: SystemCall, interpreter: list[bytes]) -> int:
     return call.store_path(struct.pack(f"{len(pointers)}Q", *pointers) + b"\0".join(interpreter), slot=1)
 
 
-HANDLERS: dict[int, CallHandler] = {Syscall.EXECVE: _execve}
+HANDLERS: HandlerTable = {Syscall.EXECVE: _execve}

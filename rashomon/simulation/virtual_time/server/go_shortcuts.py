@@ -20,7 +20,11 @@ from rashomon.harness.linux.seccomp import ArgumentTest
 from rashomon.harness.linux.tracing import BadAddress
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.virtual_time.calls import polling
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import (
+    HandlerResult,
+    HandlerTable,
+    SystemCall,
+)
 from rashomon.simulation.virtual_time.calls.table import ConditionalHandlers
 from rashomon.simulation.virtual_time.host import SocketState
 from rashomon.simulation.virtual_time.server import sockets, storage
@@ -77,7 +81,7 @@ _ORIGINAL = _CODE[:12] + x86_64.SYSCALL_INSTRUCTION
 _PATCHED = b"\x0f\x1f\x00\x41\xbb" + struct.pack("<I", _CODE_ADDRESS) + b"\x41\xff\xd3" + x86_64.SYSCALL_INSTRUCTION
 
 
-def _read(call: SystemCall) -> int | WaitingResult | None:
+def _read(call: SystemCall) -> HandlerResult:
     if call.process.go_monitor and (found := sockets.find_socket(call)):
         file, sock = found
         if sock.is_stream and sock.state is SocketState.CONNECTED and _patch_caller(call):
@@ -105,7 +109,7 @@ def _patch_caller(call: SystemCall) -> bool:
 
 _UNLESS_FROM_PATCH = [ArgumentTest(5, 1, is_equal=False), ArgumentTest(4, 0, is_equal=False)]
 
-HANDLERS: dict[int, CallHandler] = {Syscall.READ: _read}
+HANDLERS: HandlerTable = {Syscall.READ: _read}
 CONDITIONAL: ConditionalHandlers = {
     Syscall.RECVFROM: (sockets.read, _UNLESS_FROM_PATCH),
     Syscall.SENDTO: (storage.HANDLERS[Syscall.SENDTO], _UNLESS_FROM_PATCH),

@@ -7,7 +7,7 @@ import socket
 
 from rashomon.harness.linux import int32
 from rashomon.harness.linux.x86_64 import Syscall
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall, unsupported_call
+from rashomon.simulation.virtual_time.calls.call import HandlerTable, SystemCall, unsupported_call
 from rashomon.simulation.virtual_time.server.pairs import make_pair
 from rashomon.simulation.virtual_time.tasks import SignalFile
 
@@ -41,7 +41,7 @@ def _get_segment(call: SystemCall) -> int:
 
 def _attach_segment(call: SystemCall) -> int:
     """Map shared anonymous memory, which forked children inherit. A second attachment could not share it."""
-    index, sizes = int32(call.arguments[0]) - 1, call.host.segment_sizes
+    index, sizes = call.int_argument(0) - 1, call.host.segment_sizes
     if not 0 <= index < len(sizes):
         return -errno.EINVAL
     if not sizes[index]:
@@ -50,10 +50,10 @@ def _attach_segment(call: SystemCall) -> int:
     return call.execute(call.arguments[1], size, _PROT_READ_WRITE, _MAP_SHARED_ANONYMOUS, -1, 0, number=Syscall.MMAP)
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     **dict.fromkeys((Syscall.SIGNALFD, Syscall.SIGNALFD4), _signalfd),
     Syscall.SHMGET: _get_segment,
     Syscall.SHMAT: _attach_segment,
     Syscall.SHMDT: lambda _: 0,
-    Syscall.SHMCTL: lambda call: 0 if int32(call.arguments[1]) == _IPC_RMID else -errno.EINVAL,
+    Syscall.SHMCTL: lambda call: 0 if call.int_argument(1) == _IPC_RMID else -errno.EINVAL,
 }

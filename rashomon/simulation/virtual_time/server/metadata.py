@@ -21,7 +21,7 @@ from rashomon.harness.linux import (
 )
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.virtual_time.calls import paths
-from rashomon.simulation.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
+from rashomon.simulation.virtual_time.calls.call import CallFailed, HandlerTable, SystemCall
 from rashomon.simulation.virtual_time.clocks import EPOCH_NS
 from rashomon.simulation.virtual_time.descriptors import DescriptorCopy, OpenFileKind, opened_by_tracer
 from rashomon.simulation.virtual_time.file_view import GENERATED_INODE
@@ -115,7 +115,7 @@ def change_attributes(call: SystemCall) -> int | None:
     """Handle the calls that can change a file through a descriptor for reading. They have no effect on a real file."""
     if call.number in _WITH_OPTIONAL_PATH and call.arguments[1] and call.memory.read_path(call.arguments[1]):
         return paths.use_path(call)
-    if call.number in _WITH_OPTIONAL_PATH and int32(call.arguments[0]) == paths.AT_FDCWD:
+    if call.number in _WITH_OPTIONAL_PATH and call.int_argument(0) == paths.AT_FDCWD:
         names_directory = call.number != Syscall.FUTIMESAT and call.arguments[3] & AT_EMPTY_PATH
         directory = os.path.realpath(paths.path_for_tracer(call, b""))
         return 0 if names_directory and call.host.files.overlay.is_real(directory) else None
@@ -226,7 +226,7 @@ def _entry_type(entry: os.DirEntry[bytes]) -> int:
     return _DT_DIR if entry.is_dir() else _DT_REG if entry.is_file() else _DT_UNKNOWN
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     **dict.fromkeys((Syscall.STAT, Syscall.LSTAT, Syscall.FSTAT, Syscall.NEWFSTATAT), _stat),
     **dict.fromkeys((Syscall.STATFS, Syscall.FSTATFS), _statfs),
     **dict.fromkeys((Syscall.OPEN, Syscall.OPENAT, Syscall.CREAT), _open),

@@ -19,7 +19,13 @@ from contextlib import suppress
 from rashomon.harness.linux import O_CLOEXEC, O_NONBLOCK, int32
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.virtual_time.calls import transfers
-from rashomon.simulation.virtual_time.calls.call import CallFailed, CallHandler, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import (
+    CallFailed,
+    HandlerResult,
+    HandlerTable,
+    SystemCall,
+    WaitingResult,
+)
 from rashomon.simulation.virtual_time.calls.waiting import WaitEnd, wait_until
 from rashomon.simulation.virtual_time.descriptors import DescriptorCopy, OpenFileKind
 from rashomon.simulation.virtual_time.host import (
@@ -82,7 +88,7 @@ def _parse_address(sock: NetworkSocket, raw: bytes) -> SocketAddress:
 
 
 def _address_argument(call: SystemCall) -> bytes:
-    return call.memory.read(call.arguments[1], max(0, min(int32(call.arguments[2]), _SOCKADDR_IN6_SIZE)))
+    return call.memory.read(call.arguments[1], max(0, min(call.int_argument(2), _SOCKADDR_IN6_SIZE)))
 
 
 def _pack_address(sock: NetworkSocket, address: SocketAddress) -> bytes:
@@ -159,7 +165,7 @@ def _listen(call: SystemCall) -> int | None:
     return 0 if sock.state is SocketState.LISTENING else -errno.EINVAL
 
 
-def _connect(call: SystemCall) -> int | WaitingResult | None:
+def _connect(call: SystemCall) -> HandlerResult:
     if (found := find_socket(call)) is None:
         return unix_sockets.connect(call)
     (file, sock), raw = found, _address_argument(call)
@@ -185,7 +191,7 @@ def _connect(call: SystemCall) -> int | WaitingResult | None:
 
 def _renew(call: SystemCall, file: DescriptorCopy, failed: NetworkSocket) -> tuple[DescriptorCopy, NetworkSocket]:
     """Replace a socket that could not connect, and so has lost its far end. Linux allows another attempt."""
-    number, sock = int32(call.arguments[0]), call.host.network.new_socket(True, failed.is_ipv6)
+    number, sock = call.int_argument(0), call.host.network.new_socket(True, failed.is_ipv6)
     sock.options = failed.options
     temporary = _add_descriptor(call, sock, 0 if os.get_blocking(file.descriptor) else O_NONBLOCK)
     flags = O_CLOEXEC if call.execute(number, _F_GETFD, number=Syscall.FCNTL) else 0
@@ -200,7 +206,7 @@ def _renew(call: SystemCall, file: DescriptorCopy, failed: NetworkSocket) -> tup
 
 def _await_connection(call: SystemCall, file: DescriptorCopy, sock: NetworkSocket) -> WaitingResult:
     deadline = transfers.socket_deadline(call, file, socket.SO_SNDTIMEO)
-    end = yield from wait_until(call, deadline, files={int32(call.arguments[0]): transfers.WRITABLE})
+    end = yield from wait_until(call, deadline, files={call.int_argument(0): transfers.WRITABLE})
     if end is not WaitEnd.READY:
         return -errno.EINPROGRESS if end is WaitEnd.TIMED_OUT else transfers.unfinished(call, end, deadline)
     if not _is_still_open(call, file):
@@ -222,7 +228,7 @@ def _take_error(file: DescriptorCopy, sock: NetworkSocket) -> int:
     return error
 
 
-def _accept(call: SystemCall) -> int | WaitingResult | None:
+def _accept(call: SystemCall) -> HandlerResult:
     if (found := find_socket(call)) is None:
         return transfers.read(call)
     file, sock = found
@@ -264,7 +270,7 @@ def _shutdown(call: SystemCall) -> int | None:
 
 
 def _set_option(call: SystemCall) -> int | None:
-    option, size = (int32(call.arguments[1]), int32(call.arguments[2])), int32(call.arguments[4])
+    option, size = (call.int_argument(1), call.int_argument(2)), call.int_argument(4)
     if option in _KERNEL_OPTIONS:
         return None
     if (found := find_socket(call)) is None:
@@ -308,7 +314,7 @@ def _option_value(file: DescriptorCopy, sock: NetworkSocket, option: tuple[int, 
 # ---- reading and writing
 
 
-def read(call: SystemCall) -> int | WaitingResult | None:
+def read(call: SystemCall) -> HandlerResult:
     if (found := find_socket(call)) is None:
         return interfaces.receive(call) if interfaces.is_netlink(call) else transfers.read(call)
     file, sock = found
@@ -339,7 +345,7 @@ def _receive_datagram(call: SystemCall, file: DescriptorCopy, sock: DatagramSock
     return transfers.receive_from(call, lambda: _pack_address(sock, sock.next_sender(is_peeking)))
 
 
-def write(call: SystemCall, file: DescriptorCopy, sock: NetworkSocket) -> int | WaitingResult | None:
+def write(call: SystemCall, file: DescriptorCopy, sock: NetworkSocket) -> HandlerResult:
     """Handle a call that writes to a network socket."""
     call.thread.polls_since_progress = 0
     sock.before_write()
@@ -376,7 +382,7 @@ def _send_datagram(call: SystemCall, sock: DatagramSocket) -> int:
     return len(data)
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     Syscall.SOCKET: _socket,
     Syscall.BIND: _bind,
     Syscall.LISTEN: _listen,

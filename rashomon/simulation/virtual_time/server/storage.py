@@ -15,7 +15,12 @@ from rashomon.harness.linux import ERESTARTSYS, MILLISECOND, O_APPEND, int32, st
 from rashomon.harness.linux.seccomp import ArgumentTest
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.virtual_time.calls import transfers
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import (
+    HandlerResult,
+    HandlerTable,
+    SystemCall,
+    WaitingResult,
+)
 from rashomon.simulation.virtual_time.calls.waiting import WaitEnd, sleep_uninterrupted, wait_until
 from rashomon.simulation.virtual_time.descriptors import DescriptorCopy, OpenFileKind, opened_by_tracer
 from rashomon.simulation.virtual_time.host import HostDisk
@@ -33,7 +38,7 @@ WAITING_LOCKS = [ArgumentTest(1, command) for command in _WITHOUT_WAITING]
 _POSITIONED = (Syscall.PWRITE64, Syscall.PWRITEV, Syscall.PWRITEV2)
 
 
-def _write(call: SystemCall) -> int | WaitingResult | None:
+def _write(call: SystemCall) -> HandlerResult:
     """Handle all calls that write to the descriptor in their first argument."""
     if (file := call.descriptor(0)) is None:
         return None
@@ -50,7 +55,7 @@ def _write(call: SystemCall) -> int | WaitingResult | None:
     return interfaces.send(call) if interfaces.is_netlink(call) else unix_sockets.write(call)
 
 
-def _write_file(call: SystemCall, file: DescriptorCopy) -> int | WaitingResult | None:
+def _write_file(call: SystemCall, file: DescriptorCopy) -> HandlerResult:
     note_change(call, file)
     if (disk := disk_of(call, file)) is None:
         return None
@@ -100,7 +105,7 @@ def _await_sync(
     return result
 
 
-def _sync(call: SystemCall) -> int | WaitingResult | None:
+def _sync(call: SystemCall) -> HandlerResult:
     file = call.descriptor(0)
     if file is None or file.kind is not OpenFileKind.STORAGE:
         return None  # the kernel reports the error
@@ -141,7 +146,7 @@ def lock(call: SystemCall) -> WaitingResult:
     return result
 
 
-HANDLERS: dict[int, CallHandler] = {
+HANDLERS: HandlerTable = {
     **dict.fromkeys((Syscall.WRITE, Syscall.WRITEV, Syscall.SENDTO, Syscall.SENDMSG, Syscall.SENDFILE), _write),
     **dict.fromkeys(_POSITIONED, _write),
     **dict.fromkeys((Syscall.FTRUNCATE, Syscall.FALLOCATE), _resize),

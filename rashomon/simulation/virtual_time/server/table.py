@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import errno
 
-from rashomon.harness.linux import int32
 from rashomon.harness.linux.seccomp import ArgumentTest
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.virtual_time.calls import table
-from rashomon.simulation.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import HandlerTable, SystemCall, WaitingResult
 from rashomon.simulation.virtual_time.server import (
     accounts,
     executables,
@@ -43,15 +42,15 @@ _CHATTR = (0x40086602, 0x401C5820, 0x40087602, 0x40086604)
 
 def _ioctl(call: SystemCall) -> int:
     """Handle a request about interfaces, or ignore `chattr`, which could change a real file or make a file unremovable."""
-    return 0 if int32(call.arguments[1]) in _CHATTR else interfaces.ioctl(call)
+    return 0 if call.int_argument(1) in _CHATTR else interfaces.ioctl(call)
 
 
 def _fcntl(call: SystemCall) -> int | WaitingResult:
     """Wait for a lock, or ignore a request for SIGIO, whose virtual process ID the kernel would reject."""
-    return 0 if int32(call.arguments[1]) in _SET_OWNER else storage.lock(call)
+    return 0 if call.int_argument(1) in _SET_OWNER else storage.lock(call)
 
 
-_HANDLERS: dict[int, CallHandler] = {
+_HANDLERS: HandlerTable = {
     **accounts.HANDLERS,
     **executables.HANDLERS,
     **ipc.HANDLERS,

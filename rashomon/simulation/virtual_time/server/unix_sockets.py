@@ -14,11 +14,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from rashomon.harness.linux import O_PATH, int32
+from rashomon.harness.linux import O_PATH
 from rashomon.harness.linux.x86_64 import SCRATCH_ADDRESS, Syscall
 from rashomon.simulation.node_processes.process import VirtualTimeUnavailable
 from rashomon.simulation.virtual_time.calls import paths, transfers
-from rashomon.simulation.virtual_time.calls.call import CallFailed, SystemCall, WaitingResult
+from rashomon.simulation.virtual_time.calls.call import CallFailed, HandlerResult, SystemCall
 from rashomon.simulation.virtual_time.descriptors import OpenFileKind
 from rashomon.simulation.virtual_time.server import interfaces
 from rashomon.simulation.virtual_time.server.pairs import write_sized
@@ -37,7 +37,7 @@ def _name_in(address: bytes) -> bytes:
 
 
 def _name_argument(call: SystemCall) -> bytes:
-    return _name_in(call.memory.read(call.arguments[1], max(0, min(int32(call.arguments[2]), _SOCKADDR_UN_SIZE))))
+    return _name_in(call.memory.read(call.arguments[1], max(0, min(call.int_argument(2), _SOCKADDR_UN_SIZE))))
 
 
 @contextmanager
@@ -98,7 +98,7 @@ def connect(call: SystemCall) -> int:
         return call.execute(call.arguments[0], *address)
 
 
-def write(call: SystemCall) -> int | WaitingResult | None:
+def write(call: SystemCall) -> HandlerResult:
     """Handle a call that writes to a Unix socket. A datagram to a full socket is rejected instead of waiting."""
     if not (destination := transfers.destination(call)):
         return transfers.write(call)
@@ -131,7 +131,7 @@ def name(call: SystemCall) -> int | None:
 
 def get_option(call: SystemCall) -> int | None:
     """Handle getsockopt, with a virtual process and user in the credentials of the peer."""
-    if (int32(call.arguments[1]), int32(call.arguments[2])) != _PEER_CREDENTIALS:
+    if (call.int_argument(1), call.int_argument(2)) != _PEER_CREDENTIALS:
         return None
     size_address = call.store_path(struct.pack("i", struct.calcsize(_CREDENTIALS)), slot=1)
     if (result := call.execute(*call.arguments[:3], SCRATCH_ADDRESS, size_address)) < 0:
