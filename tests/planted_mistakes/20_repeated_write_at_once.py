@@ -6,7 +6,8 @@ It was written to this replica's disk then, but perhaps to no other.
 from __future__ import annotations
 
 from rashomon.node.machine import Operation
-from rashomon.node.protocols.quorum import Quorum, QuorumOperation, RequestId
+from rashomon.node.protocols.pending import RequestId
+from rashomon.node.protocols.quorum import Quorum, QuorumOperation
 
 
 class AcknowledgesRepetitions(Quorum):

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 from rashomon.node.bugs import Bug
 from rashomon.node.protocol import Record, replica_number
-from rashomon.node.protocols.quorum import Quorum, QuorumOperation, RequestId, Version
+from rashomon.node.protocols.pending import RequestId
+from rashomon.node.protocols.quorum import Quorum, QuorumOperation, Version
 
 
 class NoWriteBack(Bug, Quorum):

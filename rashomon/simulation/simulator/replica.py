@@ -23,11 +23,10 @@ from rashomon.harness.systems.death import Death
 from rashomon.node.codec import copy, decode, encode
 from rashomon.node.describe import describe_operation, describe_value
 from rashomon.node.machine import Operation
-from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Request, Status
+from rashomon.node.protocol import ADMINISTRATOR, Io, Message, Outcome, Protocol, Record, Request, Status
 from rashomon.node.protocol_checks import checked_observations, checked_status, explain_exception, status_warning
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.runtime import (
-    ADMINISTRATOR,
     MAILBOX_LIMIT,
     TURN_LIMIT,
     encode_outcome,
