@@ -51,7 +51,7 @@ class Bank(Isolation):
         try:
             all_operations = pair_events(history).operations
         except BadHistory as error:
-            return CheckResult(self.name, "unknown", f"the history is malformed: {error}")
+            return self._unknown(f"the history is malformed: {error}")
         operations = calls_of(all_operations, TRANSACTION)
         if not operations and any(operation.f == "transfer" for operation in all_operations):
             return check_transfers(history, options.limits)
@@ -59,7 +59,7 @@ class Bank(Isolation):
         try:
             wrong = [operation for operation in audits if sum(map(_balance, _accounts(operation).values()))]
         except TypeError as error:
-            return CheckResult(self.name, "unknown", f"an account must be a number or a list of numbers: {error}")
+            return self._unknown(f"an account must be a number or a list of numbers: {error}")
         level = self.options.level
         is_allowed = bool(level and MODEL_OF[level].level < _WEAKEST_LEVEL_WITH_CORRECT_TOTALS)
         findings = [_explain(operation, operations) for operation in wrong[: 1 if is_allowed else _MAX_FINDINGS]]

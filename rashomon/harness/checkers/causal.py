@@ -188,7 +188,7 @@ class CausalGraph:
             )
             assert problem is not None
             proof = [node.operation, write if source is None else source.operation]
-            self.unexplained.append((*problem, node, [operation for operation in proof if operation is not None]))
+            self.unexplained.append((*problem, node, list(filter(None, proof))))
 
     def sort(self, budget: Budget, earlier: _WriteOrder | None = None) -> None:
         """Sort the nodes topologically, and otherwise by their calls. `earlier` has additional predecessors of nodes.
@@ -301,7 +301,7 @@ class Causal(Checker):
         try:
             record = pair_events(history)
         except BadHistory as error:
-            return CheckResult(self.name, "unknown", f"the history is malformed: {error}")
+            return self._unknown(f"the history is malformed: {error}")
         return self.check_record(record, options.limits, final_reads_position(history))
 
     def check_record(self, record: PairedOperations, limits: Limits, final_from: float) -> CheckResult:
@@ -316,12 +316,12 @@ class Causal(Checker):
         }
         if not statistics["reads"]:
             sentence = "there is nothing to check: the history has no read of a key whose written values are unique"
-            return CheckResult(self.name, "unknown", sentence, statistics={**statistics, "broken": 0})
+            return self._unknown(sentence, {**statistics, "broken": 0})
         try:
             self._check_graph(graph, Budget(limits))
         except Stopped as stopped:
             if not self._findings:
-                return CheckResult(self.name, "unknown", stopped.explanation, statistics=statistics)
+                return self._unknown(stopped.explanation, statistics)
         verdict: Verdict = "violation" if self._findings else "valid"
         sentence = (
             f"{self._broken} of {statistics['reads']} reads by {statistics['sessions']} processes are inconsistent"

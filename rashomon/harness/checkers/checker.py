@@ -232,6 +232,11 @@ class Checker(ABC):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         """Return the verdict on the history, with its findings and statistics."""
 
+    def _unknown(
+        self, sentence: str, statistics: dict[str, Any] | None = None, unmet: str | None = None
+    ) -> CheckResult:
+        return CheckResult(self.name, "unknown", sentence, statistics=statistics or {}, unmet=unmet)
+
 
 def rejection(checker: str, record: PairedOperations, model: Model) -> CheckResult | None:
     """Return the result `unknown` if an operation does not match the model."""

@@ -137,7 +137,7 @@ class Budget:
             sentence = f"the memory limit of {self.limits.memory_mb} MB would be exceeded"
             raise Stopped("memory", sentence, "raise the memory limit")
 
-    def remaining(self, seconds_used: float) -> Limits:
+    def remaining(self, seconds_used: float = 0) -> Limits:
         """Return a copy of the limits, reduced by the memory used so far and by `seconds_used`.
 
         The caller measures `seconds_used` itself, so that it can exclude the time spent reading the history.

@@ -73,19 +73,17 @@ class OperationsChecker(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if options.model is None:
-            return CheckResult(
-                self.name, "unknown", "the workload has no model of single operations: remove this checker"
-            )
+            return self._unknown("the workload has no model of single operations: remove this checker")
         if isinstance(options.model, RuleModel):
             sentence = f"{describe_missing_specification(options.model)}: remove this checker"
-            return CheckResult(self.name, "unknown", sentence)
+            return self._unknown(sentence)
         try:
             record = pair_events(history)
         except BadHistory as error:
-            return CheckResult(self.name, "unknown", f"the history is malformed: {error}")
+            return self._unknown(f"the history is malformed: {error}")
         model = guard_model(options.model)
         if problem := next(filter(None, map(model.problem, record.operations)), None):
-            return CheckResult(self.name, "unknown", f"the history does not match the model: {problem}")
+            return self._unknown(f"the history does not match the model: {problem}")
         return self.check_validated_record(record, model, options.limits, final_reads_position(history))
 
     @abstractmethod
@@ -117,12 +115,12 @@ class Sequential(OperationsChecker):
         statistics = {"operations": len(operations), "ok": len(completed)}
         if len(operations) > MAX_OPERATIONS:
             sentence = f"{len(operations):,} operations are too many: shorten the history to at most {MAX_OPERATIONS}"
-            return CheckResult(self.name, "unknown", sentence, statistics=statistics)
+            return self._unknown(sentence, statistics)
         search = _SequentialSearch(operations, model, Budget(limits), final_from)
         try:
             without_order = _find_without_order(search, completed)
         except Stopped as stopped:
-            return CheckResult(self.name, "unknown", stopped.explanation, statistics=statistics)
+            return self._unknown(stopped.explanation, statistics)
         statistics["steps"] = search.steps
         if without_order is None:
             sentence = f"all {len(completed)} operations are sequentially consistent"

@@ -156,10 +156,10 @@ class Staleness(SinglePassChecker):
     name = "staleness"
     question = "How stale were the reads, in milliseconds, and did they stay within the limit if one is set?"
     traits = CheckerTraits(needs_distinct_values=True, checks_deletes=True, needs_one_of=tuple(READS))
+    counters = ("reads", "stale", "back_in_time", "missed_own", "skipped")
 
     def __init__(self) -> None:
         super().__init__()
-        self.statistics = {"reads": 0, "stale": 0, "back_in_time": 0, "missed_own": 0, "skipped": 0}
         self._limit_ms: float | None = None
         self._stale_ms: list[float] = []
         self._at_most_ms = 0.0
@@ -171,7 +171,7 @@ class Staleness(SinglePassChecker):
         result = super().check(history, options)
         if result.verdict == "valid" and not self.statistics["reads"]:
             sentence = "there is nothing to measure: the history has no read of a key whose written values are unique"
-            return CheckResult(self.name, "unknown", sentence, statistics=result.statistics)
+            return self._unknown(sentence, result.statistics)
         ordered = sorted(self._stale_ms)
         for name, share in (("median_ms", 0.5), ("p95_ms", 0.95), ("most_ms", 1.0)):
             index = min(int(share * len(ordered)), len(ordered) - 1)
@@ -217,7 +217,7 @@ class Staleness(SinglePassChecker):
         problem = problem_of_origin(read, write, failed, f"{who(read)} read {show(read.result)} by {returned(read)}")
         if problem is not None:
             anomaly, sentence = problem
-            proof = [operation for operation in (read, write or failed) if operation is not None]
+            proof = list(filter(None, (read, write or failed)))
             self.add_finding(anomaly, sentence, history, proof)
         return problem is None
 

@@ -14,7 +14,7 @@ from rashomon.harness.checkers.linearizable.search import search_any, take_turns
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import Register, failed_cas
 from rashomon.harness.checkers.models.register import fast as register
-from rashomon.harness.checkers.models.register.windows import WithInitialState, split_into_windows
+from rashomon.harness.checkers.models.register.windows import RegisterStartingAt, split_into_windows
 from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support.brute import (
     linearizable,
@@ -110,7 +110,7 @@ def compare_windows(seed: int, wanted: int) -> None:
         several = len(split_into_windows(history, None)) > 1
         assert decide(history, MODEL, budget()).linearizable is truth, where
         apart = [
-            searched(window.operations, WithInitialState(MODEL, window.initial))
+            searched(window.operations, RegisterStartingAt(window.initial))
             for window in split_into_windows(history, None)
         ]
         assert all(apart) is truth, where

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.edges import Edges
+from rashomon.harness.checkers.isolation.edges import Edges, concatenate
 from rashomon.harness.checkers.isolation.models import RW, Shape
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
@@ -87,7 +87,7 @@ def split_components(edges: Edges, nodes: int, size: int) -> Iterator[tuple[Edge
     inside = inside[np.argsort(batch[inside], kind="stable")]
     for indexes in np.split(inside, np.flatnonzero(np.diff(batch[inside])) + 1):
         if len(indexes):
-            yield renumber(Edges(*(column[indexes] for column in edges)))
+            yield renumber(edges.where(indexes))
 
 
 def unfold(edges: Edges, shape: Shape, budget: Budget) -> Edges:
@@ -104,7 +104,7 @@ def unfold(edges: Edges, shape: Shape, budget: Budget) -> Edges:
         allowed = edges.where(new >= 0)
         new = new[new >= 0]
         parts.append(allowed._replace(source=allowed.source * states + state, target=allowed.target * states + new))
-    return Edges(*(np.concatenate(columns) for columns in zip(*parts, strict=True)))
+    return concatenate(parts)
 
 
 def has_cycle(edges: Edges, nodes: int, shape: Shape, budget: Budget) -> bool:

@@ -9,15 +9,7 @@ import numpy as np
 
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import Contradiction
-from rashomon.harness.checkers.isolation.transactions import (
-    APPEND,
-    FAIL,
-    NOWHERE,
-    OTHER_LIST,
-    READ_LIST,
-    Flags,
-    Numbers,
-)
+from rashomon.harness.checkers.isolation.transactions import APPEND, FAIL, NOWHERE, Flags, Numbers
 from rashomon.harness.checkers.isolation.writers import Writers
 
 
@@ -39,13 +31,6 @@ def find_in_lists(lists: Lists, writers: Writers) -> Iterator[ContradictingSteps
     yield from _intermediate_reads(lists)
 
 
-def _reader_of(lists: Lists, element: int) -> int:
-    """Return the first step that read the given list element."""
-    history, key = lists.history, lists.key[element]
-    length = element - lists.first[key]
-    return int(np.flatnonzero(lists.is_read & (history.step_key == key) & (history.step_value > length))[0])
-
-
 def _elements(lists: Lists) -> Iterator[ContradictingSteps]:
     """Yield the anomalies among the elements of each key's longest list.
 
@@ -62,13 +47,13 @@ def _elements(lists: Lists) -> Iterator[ContradictingSteps]:
         if wrong.any():
             element = int(np.flatnonzero(wrong)[0])
             written = [int(lists.step[element])] if kind != "value from nowhere" else []
-            yield ContradictingSteps(kind, (_reader_of(lists, element), *written))
+            yield ContradictingSteps(kind, (int(lists.reads_of(element)[0]), *written))
 
 
 def _other_lists(lists: Lists, writers: Writers) -> Iterator[ContradictingSteps]:
     """Yield the anomalies in lists that are not a prefix of the longest list of their key."""
     history = lists.history
-    steps = np.flatnonzero((history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST))
+    steps = lists.other_reads
     if not steps.size:
         return
     key = history.step_key[steps[0]]
@@ -108,7 +93,7 @@ def _intermediate_reads(lists: Lists) -> Iterator[ContradictingSteps]:
     reads = np.flatnonzero(lists.is_read & (history.step_value > 0))
     last_seen = lists.step[lists.end_of_reads(reads) - 1]
     is_foreign = (last_seen != NOWHERE) & (history.step_transaction[last_seen] != history.step_transaction[reads])
-    wrong = np.flatnonzero(is_foreign & ~lists.last_appends()[last_seen])
+    wrong = np.flatnonzero(is_foreign & ~history.last_steps(APPEND)[last_seen])
     if wrong.size:
         yield ContradictingSteps("intermediate read", (int(reads[wrong[0]]), int(last_seen[wrong[0]])))
 
@@ -117,10 +102,7 @@ def _within_transactions(lists: Lists) -> Iterator[ContradictingSteps]:
     """Yield internal anomalies: steps of one transaction on one key that contradict each other."""
     history = lists.history
     is_append = (history.step_kind == APPEND) & (history.outcome[history.step_transaction] != FAIL)
-    steps = np.flatnonzero(is_append | lists.is_read)
-    groups = history.step_transaction[steps] * len(lists.first) + history.step_key[steps]
-    order = np.argsort(groups, kind="stable")
-    steps, groups = steps[order], groups[order]
+    steps, groups = history.by_transaction_and_key(is_append | lists.is_read)
     before, after = steps[:-1], steps[1:]
     is_pair = groups[1:] == groups[:-1]
     before, after = before[is_pair], after[is_pair]

@@ -142,16 +142,8 @@ def _shortest_from(
 
 
 def _as_cycle_edges(edges: Edges, path: list[int], states: int) -> list[CycleEdge]:
-    return [
-        CycleEdge(
-            int(edges.source[edge_index]) // states,
-            int(edges.target[edge_index]) // states,
-            int(edges.kind[edge_index]),
-            int(edges.step[edge_index]),
-            int(edges.choice[edge_index]),
-        )
-        for edge_index in path
-    ]
+    rows = np.transpose([column[path] for column in edges]).tolist()
+    return [CycleEdge(source // states, target // states, *rest) for source, target, *rest in rows]
 
 
 def without_helpers(cycle_edges: list[CycleEdge], transactions: int) -> list[CycleEdge]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import cached_property
 
+import numpy as np
+
 from rashomon.harness.checkers.isolation.components import components
 from rashomon.harness.checkers.isolation.edges import (
     Edges,
@@ -27,7 +29,7 @@ from rashomon.harness.checkers.isolation.models import (
     IsolationModel,
 )
 from rashomon.harness.checkers.isolation.registers import Registers
-from rashomon.harness.checkers.isolation.transactions import INFO, OK, Flags
+from rashomon.harness.checkers.isolation.transactions import INFO, NOWHERE, OK, Flags
 from rashomon.harness.checkers.isolation.versions import VersionOrders
 from rashomon.harness.checkers.isolation.visibility import Visibility, find_reads, register_edges
 from rashomon.harness.checkers.limits import Budget
@@ -88,8 +90,8 @@ class Dependencies:
             return graph
         edges = graph.edges
         component = components(edges.source, edges.target, len(graph.nodes))
-        transactions, choice_count = graph.nodes[: graph.transactions], int(abs(edges.choice).max())
-        appends = undecided_orders(self._lists, transactions, component, choice_count, self._budget)
+        transactions = graph.nodes[: graph.transactions]
+        appends = undecided_orders(self._lists, transactions, component, edges.choice_count, self._budget)
         return replace(graph, edges=join([edges, appends]))
 
     def _happened(self, level: int) -> Flags:
@@ -100,8 +102,8 @@ class Dependencies:
         """
         happened: Flags = self._history.outcome == OK
         if level:
-            happened |= self._lists.happened()
-            seen = self._registers.seen()
+            writers, sources = self._lists.writer, self._registers.source
+            seen = np.append(writers[writers != NOWHERE], self._history.step_transaction[sources[sources != NOWHERE]])
             happened[seen[self._history.outcome[seen] == INFO]] = True
         return happened
 

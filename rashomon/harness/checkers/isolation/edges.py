@@ -20,14 +20,7 @@ import numpy as np
 
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import ONWARD, RW, SESSION, TIME, WR, WW
-from rashomon.harness.checkers.isolation.transactions import (
-    APPEND,
-    NOWHERE,
-    OK,
-    Flags,
-    Numbers,
-    TransactionHistory,
-)
+from rashomon.harness.checkers.isolation.transactions import APPEND, NOWHERE, OK, Flags, Numbers, TransactionHistory
 from rashomon.harness.checkers.limits import Budget, Stopped
 
 _MAX_CHOICE_EDGES = 20_000_000
@@ -66,8 +59,13 @@ class Edges(NamedTuple):
     A choice decides the order of two writes. Its two alternatives, called sides, are written as +n and -n.
     """
 
-    def where(self, chosen: Flags) -> Edges:
-        """Return the edges for which the mask `chosen` is true."""
+    @property
+    def choice_count(self) -> int:
+        """The highest number of a choice."""
+        return int(np.abs(self.choice).max(initial=0))
+
+    def where(self, chosen: Flags | Numbers) -> Edges:
+        """Return the edges that a mask or an array of indexes selects."""
         return Edges(*(column[chosen] for column in self))
 
     def successors(self, nodes: int) -> list[list[int]]:
@@ -86,9 +84,13 @@ def make_edges(
     return Edges(source, target, *columns)
 
 
+def concatenate(parts: list[Edges]) -> Edges:
+    return Edges(*map(np.concatenate, zip(*parts, strict=True)))
+
+
 def join(parts: list[Edges]) -> Edges:
     """Concatenate sets of edges, dropping self-loops."""
-    joined = Edges(*(np.concatenate(columns) for columns in zip(*parts, strict=True)))
+    joined = concatenate(parts)
     is_loop = joined.source == joined.target
     return joined.where(~is_loop) if is_loop.any() else joined
 
@@ -239,7 +241,7 @@ def undecided_orders(lists: Lists, nodes: Numbers, component: Numbers, choices: 
     is the number of choices that the graph already has. Raises `Stopped` if there are too many pairs.
     """
     history = lists.history
-    unread = np.flatnonzero(lists.last_appends() & (lists.element_of == NOWHERE))
+    unread = np.flatnonzero(history.last_steps(APPEND) & (lists.element_of == NOWHERE))
     unread = unread[np.isin(history.step_transaction[unread], nodes)]
     node = np.searchsorted(nodes, history.step_transaction[unread])
     group = history.step_key[unread] * len(component) + component[node]

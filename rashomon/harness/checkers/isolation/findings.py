@@ -72,9 +72,7 @@ def finding_from_lost_write(checker: LevelChecker, lost: LostWrite) -> Finding:
         assert other is not None
         lines.append(f"{names(other)} was called after that, and appended {other_value}.")
         lines.append(f"{names(reader)} read a list that contains {other_value} but not {seen(value)}.")
-        key_number = history.step_key[lost.write]
-        elements = history.element_value[history.first_element[key_number] : history.first_element[key_number + 1]]
-        if history.step_value[lost.write] in elements:
+        if history.is_in_longest_list(lost.write):
             lines.append(f"Other reads found {seen(value)} only after {other_value} in the list.")
     else:
         result = seen(history.as_written(lost.read)[2])

@@ -26,7 +26,7 @@ from rashomon.harness.checkers.isolation.models import (
 from rashomon.harness.checkers.isolation.proofs import IsolationProof
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.search import Conflict, find_conflicts
-from rashomon.harness.checkers.isolation.transactions import OTHER_LIST, READ_LIST, TransactionHistory
+from rashomon.harness.checkers.isolation.transactions import TransactionHistory
 from rashomon.harness.checkers.isolation.witnesses import Witnesses, minimize
 from rashomon.harness.checkers.isolation.writers import Writers
 from rashomon.harness.checkers.limits import Budget, Stopped
@@ -75,8 +75,7 @@ class LevelChecker:
         self.lists, self._registers = Lists(history, writers), Registers(history, writers)
         self.contradictions = [*find_in_lists(self.lists, writers), *self._registers.contradictions()]
         self.lists.forget_contradictory_keys()
-        is_other_list = (history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST)
-        self._unchecked_lists = int(is_other_list.sum()) - len(history.other_lists)
+        self._unchecked_lists = len(self.lists.other_reads) - len(history.other_lists)
         """The number of list reads that contradict their key's longest list and whose elements were not stored.
 
         They affect only the verdict for read uncommitted, because contradictory lists already violate every stronger

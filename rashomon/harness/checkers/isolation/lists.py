@@ -4,17 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.transactions import (
-    APPEND,
-    INFO,
-    NOWHERE,
-    OK,
-    OTHER_LIST,
-    READ_LIST,
-    Flags,
-    Numbers,
-    TransactionHistory,
-)
+from rashomon.harness.checkers.isolation.transactions import NOWHERE, OTHER_LIST, READ_LIST, Numbers, TransactionHistory
 from rashomon.harness.checkers.isolation.writers import Writers
 
 
@@ -36,8 +26,9 @@ class Lists:
         self.element_of[self.step[known[::-1]]] = known[::-1]  # if an element occurs twice, the first occurrence wins
         self.is_read = (history.step_kind == READ_LIST) & (history.step_value >= 0)
         """For each step, whether it read a prefix of the longest list of its key."""
-        is_other_list = (history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST)
-        self.contradictory_keys = np.unique(history.step_key[is_other_list])
+        self.other_reads = np.flatnonzero((history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST))
+        """The steps that read a list which is not such a prefix."""
+        self.contradictory_keys = np.unique(history.step_key[self.other_reads])
         """The keys whose lists contradict each other."""
 
     def forget_contradictory_keys(self) -> None:
@@ -47,24 +38,13 @@ class Lists:
         """
         self.writer[np.isin(self.key, self.contradictory_keys)] = NOWHERE
 
-    def happened(self) -> Flags:
-        """Return whether each transaction committed: it was acknowledged, or its outcome is unknown and one of its
-        appends was read.
-        """
-        happened: Flags = self.history.outcome == OK
-        seen = self.writer[self.writer != NOWHERE]
-        happened[seen[self.history.outcome[seen] == INFO]] = True
-        return happened
-
     def end_of_reads(self, steps: Numbers) -> Numbers:
         """Return, for each step that read a list, the global index just past the last element that it saw."""
         return self.first[self.history.step_key[steps]] + self.history.step_value[steps]
 
-    def last_appends(self) -> Flags:
-        """Return, for each step, whether it is its transaction's last append to its key."""
-        appends = np.flatnonzero(self.history.step_kind == APPEND)
-        codes = self.history.step_transaction[appends] * len(self.first) + self.history.step_key[appends]
-        order = np.argsort(codes, kind="stable")
-        is_last = np.zeros(len(self.history.step_kind), np.bool_)
-        is_last[appends[order]] = np.concatenate([codes[order][1:] != codes[order][:-1], [True]])[: len(order)]
-        return is_last
+    def reads_of(self, element: int) -> Numbers:
+        """Return the steps that read a list which contains the element."""
+        history, key = self.history, self.key[element]
+        return np.flatnonzero(
+            self.is_read & (history.step_key == key) & (history.step_value > element - self.first[key])
+        )

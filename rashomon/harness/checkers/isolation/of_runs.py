@@ -117,7 +117,7 @@ class Isolation(Checker):
                 )
             missing = find_missing_writes(history) if durability else []
         except (BadInput, BadHistory) as error:
-            return CheckResult(self.name, "unknown", str(error))
+            return self._unknown(str(error))
         result = _with_missing_writes(result, missing, history)
         reason = (self.options.reason or "the campaign specifies that level") if level else _NO_LEVEL_NAMED
         requirement = RequiredLevel.from_name(level).describe(reason, is_run=durability)

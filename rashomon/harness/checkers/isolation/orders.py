@@ -111,7 +111,7 @@ def _probable_sides(edges: Edges, nodes: int, transactions: int, budget: Budget)
     """
     position = topological_positions(edges, nodes, transactions, budget)
     is_back = position[edges.source] > position[edges.target]
-    size = int(np.abs(edges.choice).max(initial=0))
+    size = edges.choice_count
     positive, negative = (
         np.bincount(np.maximum(side, 0), is_back, size + 1)[1:] for side in (edges.choice, -edges.choice)
     )

@@ -100,7 +100,7 @@ def prove_by_cycles(
     `find_cycle` must return a shortest cycle in the given edges. Its second argument is a choice that every cycle uses,
     or 0.
     """
-    size = int(np.abs(edges.choice).max(initial=0))
+    size = edges.choice_count
     round_of = np.full(2 * size + 1, np.iinfo(np.int64).max)
     round_of[0] = 0
     round_of[list(made)] = list(made.values())  # negative sides index from the end

@@ -54,7 +54,7 @@ def propagate(edges: Edges, nodes: int, shape: Shape, budget: Budget, with_confl
     certain = unfold(edges.where(edges.choice == 0), shape, budget)
     graph.add(certain.source, certain.target)
     left = unfold(edges.where(edges.choice != 0), shape, budget)
-    size = int(np.abs(edges.choice).max(initial=0))
+    size = edges.choice_count
     made: dict[int, int] = {}
     for round_number in count(1):
         if not graph.close():
@@ -92,7 +92,7 @@ def _conflicts(graph: TransitiveClosure, edges: Edges) -> Numbers:
 
 def with_choices(edges: Edges, made: Iterable[int]) -> Edges:
     """Apply the write orders in `made`: their edges become fixed, and the edges of the opposite orders are removed."""
-    size = int(np.abs(edges.choice).max(initial=0))
+    size = edges.choice_count
     is_made = np.zeros(2 * size + 1, np.bool_)
     is_made[list(made)] = True  # negative sides index from the end
     kept = edges.where(~is_made[-edges.choice])

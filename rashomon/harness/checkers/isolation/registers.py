@@ -37,7 +37,7 @@ class Registers:
         never written.
         """
         self.source[history.step_kind[self.reads] == READ_NULL] = NOWHERE
-        self.is_last_write = self._last_writes()
+        self.is_last_write = history.last_steps(WRITE)
         self.version_by_write = self._find_versions()
         """Maps each write step to the version number that the database reported for its value."""
 
@@ -70,21 +70,6 @@ class Registers:
         earlier, later = np.array(pairs, np.int64).reshape(-1, 2).T
         return make_edges(history.step_transaction[earlier], history.step_transaction[later], WW, later)
 
-    def _last_writes(self) -> Flags:
-        """Return, for each step, whether it is its transaction's last write to its key."""
-        history = self.history
-        writes = np.flatnonzero(history.step_kind == WRITE)
-        codes = history.step_transaction[writes] * len(history.key_names) + history.step_key[writes]
-        is_last = np.zeros(len(history.step_kind), np.bool_)
-        indexes: Numbers = np.unique(codes[::-1], return_index=True)[1]
-        is_last[writes[len(writes) - 1 - indexes]] = True
-        return is_last
-
-    def seen(self) -> Numbers:
-        """Return the transactions that wrote a value that was read."""
-        transactions: Numbers = self.history.step_transaction[self.source[self.source != NOWHERE]]
-        return transactions
-
     def contradictions(self) -> Iterator[ContradictingSteps]:
         """Yield the first occurrence of each register anomaly that is not a dependency cycle, such as an aborted read."""
         history, reads, source = self.history, self.reads, self.source
@@ -112,10 +97,7 @@ class Registers:
         """Return the register steps of committed transactions, grouped by transaction and key, and the group of each."""
         history = self.history
         is_ok = history.outcome[history.step_transaction] == OK
-        steps = np.flatnonzero(is_ok & np.isin(history.step_kind, (WRITE, READ_VALUE, READ_NULL)))
-        groups = history.step_transaction[steps] * len(history.key_names) + history.step_key[steps]
-        order = np.argsort(groups, kind="stable")
-        return steps[order], groups[order]
+        return history.by_transaction_and_key(is_ok & np.isin(history.step_kind, (WRITE, READ_VALUE, READ_NULL)))
 
     def _within_transactions(self) -> Iterator[ContradictingSteps]:
         """Yield reads that contradict an earlier step of the same transaction on the same key."""

@@ -6,7 +6,7 @@ Anomalies that violate the required level become the result's `findings`. Other 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -99,7 +99,7 @@ def check_transactions(
         return CheckResult(NAME, "unknown", stopped.explanation, statistics=statistics)
     result = CheckResult(NAME, "valid", "no transaction succeeded", [], statistics)
     if counts["ok"]:
-        result = _IsolationCheck(checker, budget, required, statistics, is_run).result()
+        result = _IsolationCheck(checker, required, statistics, is_run).result()
     if is_run:
         return result
     decided = require_operations(result, _transaction_evidence(checker.lists, requires_durability=not required.name))
@@ -119,60 +119,56 @@ class _Outcome(NamedTuple):
     """The reason why the verdict is not `valid`, or an empty string."""
 
 
+@dataclass
 class _IsolationCheck:
     """One check of a history. The required level is checked before the other levels can use up the time limit."""
 
-    def __init__(
-        self, checker: LevelChecker, budget: Budget, required: RequiredLevel, statistics: dict[str, Any], is_run: bool
-    ) -> None:
-        self._checker = checker
-        self._history = checker.history
-        self._budget = budget
-        self._required = required
-        self._statistics = statistics
-        self._is_run = is_run
-        self._verdicts: dict[IsolationModel, bool | None] = {}
-        """Whether the history satisfies each model that was tried, or None if a limit was reached."""
+    checker: LevelChecker
+    required: RequiredLevel
+    statistics: dict[str, Any]
+    is_run: bool
+    verdicts: dict[IsolationModel, bool | None] = field(default_factory=dict)
+    """Whether the history satisfies each model that was tried, or None if a limit was reached."""
 
     def result(self) -> CheckResult:
-        is_order_known = (True, self._history.has_processes, self._history.has_times)
+        is_order_known = (True, self.checker.history.has_processes, self.checker.history.has_times)
         models = [model for model in MODELS if is_order_known[model.order]]
-        if not self._required.name and self._satisfies_within_half_the_time(models[-1]):
+        if not self.required.name and self._satisfies_within_half_the_time(models[-1]):
             verdict, findings, problem = _Outcome("valid", [], "")  # the usual case: no anomaly at all
         else:
             verdict, findings, problem = self._check_required_level()
-        if self._required.name and (not self._is_run or self._required.model == MODELS[-1]):
-            sentence = problem or f"{describe_count(self._statistics)} {self._required.name}"
-            return CheckResult(NAME, verdict, sentence, findings, self._statistics)
+        if self.required.name and (not self.is_run or self.required.model == MODELS[-1]):
+            sentence = problem or f"{describe_count(self.statistics)} {self.required.name}"
+            return CheckResult(NAME, verdict, sentence, findings, self.statistics)
 
-        self._verdicts |= check_all_models(self._checker, [model for model in models if self._known(model) is None])
+        self.verdicts |= check_all_models(self.checker, [model for model in models if self._known(model) is None])
         levels = Levels({model: self._known(model) for model in models})
-        self._statistics |= levels.statistics()
-        if self._is_run:  # its transactions may have had no chance to violate a stronger level
-            del self._statistics["strongest"]
-            sentence = levels.describe_required(self._required.model, self._statistics)
+        self.statistics |= levels.statistics()
+        if self.is_run:  # its transactions may have had no chance to violate a stronger level
+            del self.statistics["strongest"]
+            sentence = levels.describe_required(self.required.model, self.statistics)
         else:
-            sentence = levels.describe(self._statistics, self._checker.stopped)
+            sentence = levels.describe(self.statistics, self.checker.stopped)
         has_lost_write = any(finding.anomaly == LOST_WRITE for finding in findings)
         allowed = {identity_of(finding): finding for finding in self._allowed(levels.broken, has_lost_write)}
         sentence = f"{problem}; {sentence}" if problem else sentence
-        return CheckResult(NAME, verdict, sentence, findings, self._statistics, allowed=list(allowed.values()))
+        return CheckResult(NAME, verdict, sentence, findings, self.statistics, allowed=list(allowed.values()))
 
     def _check_required_level(self) -> _Outcome:
-        model, sufficient = self._required.model, self._required.sufficient_model
-        name = self._required.name or model.name
+        model, sufficient = self.required.model, self.required.sufficient_model
+        name = self.required.name or model.name
         findings: list[Finding] = []
         problems: list[str] = []
         try:
             if not self._satisfies(model):
-                if self._required.name:  # otherwise the summary of the levels reports the violation
+                if self.required.name:  # otherwise the summary of the levels reports the violation
                     problems.append(f"the transactions violate {name}")
                 # In a run, only the final reads show whether a write that a read has missed is lost.
-                losing_edges = (WW,) if self._is_run else (WW, RW)
-                findings.append(finding_from_proof(self._checker, self._checker.prove(model), losing_edges))
+                losing_edges = (WW,) if self.is_run else (WW, RW)
+                findings.append(finding_from_proof(self.checker, self.checker.prove(model), losing_edges))
             elif not self._satisfies(sufficient):
                 return _Outcome("unknown", [], f"the transactions satisfy {model.name} but not {sufficient.name}")
-            if not self._required.name and (lost := self._lost_write()) is not None:
+            if not self.required.name and (lost := self._lost_write()) is not None:
                 problems.insert(0, "an acknowledged write was lost")
                 findings.insert(0, lost)
         except Stopped as stopped:
@@ -181,22 +177,22 @@ class _IsolationCheck:
         return _Outcome("violation" if findings else "valid", findings, ", and ".join(problems))
 
     def _lost_write(self) -> Finding | None:
-        search = LostWrites(self._history, self._budget)
+        search = LostWrites(self.checker.history, self.checker.budget)
         # The history of a run may still be growing, or end early. Only its final reads show that a write stays missing.
         lost = search.skipped_append()
-        if lost is None and not self._is_run and (lost := search.missing_own_write()) is not None:
-            self._statistics[NEEDS_WHOLE_HISTORY] = self._known(self._required.model)
-        return None if lost is None else finding_from_lost_write(self._checker, lost)
+        if lost is None and not self.is_run and (lost := search.missing_own_write()) is not None:
+            self.statistics[NEEDS_WHOLE_HISTORY] = self._known(self.required.model)
+        return None if lost is None else finding_from_lost_write(self.checker, lost)
 
     def _allowed(self, broken: Iterable[IsolationModel], has_lost_write: bool) -> Iterator[Finding]:
         """Yield an anomaly for each violated model that was not required, as far as the limits permit."""
         for model in broken:
-            if self._required.model.implies(model):
+            if self.required.model.implies(model):
                 continue
             try:
                 # That a write was never read does not prove that it was lost.
                 finding = finding_from_proof(
-                    self._checker, self._checker.prove(model), (WW, RW) if has_lost_write else ()
+                    self.checker, self.checker.prove(model), (WW, RW) if has_lost_write else ()
                 )
             except Stopped:
                 continue
@@ -205,7 +201,7 @@ class _IsolationCheck:
 
     def _satisfies_within_half_the_time(self, model: IsolationModel) -> bool:
         try:
-            with self._budget.share(0.5):
+            with self.checker.budget.share(0.5):
                 return self._satisfies(model)
         except Stopped:
             return False
@@ -214,11 +210,11 @@ class _IsolationCheck:
         """Return whether the history satisfies the model. Raises `Stopped` if a limit is reached."""
         fits = self._known(model)
         if fits is None:
-            fits = self._verdicts[model] = self._checker.satisfies(model)
+            fits = self.verdicts[model] = self.checker.satisfies(model)
         return fits
 
     def _known(self, model: IsolationModel) -> bool | None:
-        return implied_verdict(self._verdicts, model)
+        return implied_verdict(self.verdicts, model)
 
 
 class Levels:

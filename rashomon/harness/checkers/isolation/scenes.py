@@ -23,7 +23,7 @@ class Scenes(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         reports = [msgspec.convert(event["report"], SceneReport) for event in recorded_by_harness(history, SCENES)]
         if not reports:
-            return CheckResult(self.name, "unknown", "no scene was played: set `scene_seconds` of `list-append`")
+            return self._unknown("no scene was played: set `scene_seconds` of `list-append`")
         findings = [self._finding(proof) for report in reports for proof in report.proofs]
         has_doubt = any(report.doubt for report in reports)
         return CheckResult(

@@ -252,11 +252,8 @@ def _write_seen_overwritten(history: TransactionHistory, edge: CycleEdge) -> str
 
 def _is_lost(history: TransactionHistory, edge: CycleEdge) -> bool:
     """Return whether an edge leads to an append that was acknowledged but never read."""
-    if history.step_kind[edge.step] != APPEND or history.outcome[edge.target] != OK:
-        return False
-    key = history.step_key[edge.step]
-    read = history.element_value[history.first_element[key] : history.first_element[key + 1]]
-    return history.step_value[edge.step] not in read
+    is_acknowledged = history.step_kind[edge.step] == APPEND and history.outcome[edge.target] == OK
+    return bool(is_acknowledged) and not history.is_in_longest_list(edge.step)
 
 
 def _read(history: TransactionHistory, edge: CycleEdge) -> str:

@@ -121,6 +121,25 @@ class TransactionHistory:
         """Return the indexes of a transaction's steps."""
         return range(int(self.first_step[transaction]), int(self.first_step[transaction + 1]))
 
+    def by_transaction_and_key(self, is_chosen: Flags) -> tuple[Numbers, Numbers]:
+        """Return the chosen steps, grouped by transaction and key, and the group of each."""
+        steps = np.flatnonzero(is_chosen)
+        groups = self.step_transaction[steps] * len(self.key_names) + self.step_key[steps]
+        order = np.argsort(groups, kind="stable")
+        return steps[order], groups[order]
+
+    def last_steps(self, kind: int) -> Flags:
+        """Return, for each step, whether it is its transaction's last step of this kind on its key."""
+        steps, groups = self.by_transaction_and_key(self.step_kind == kind)
+        is_last = np.zeros(len(self.step_kind), np.bool_)
+        is_last[steps] = np.diff(groups, append=NOWHERE) != 0
+        return is_last
+
+    def is_in_longest_list(self, append: int) -> bool:
+        """Return whether the longest list of its key contains the element that a step appended."""
+        key = self.step_key[append]
+        return self.step_value[append] in self.element_value[self.first_element[key] : self.first_element[key + 1]]
+
     def location(self, transaction: int) -> str:
         """Format the location of a transaction in the history, such as `line 7` or `p3 at 1.204 s`."""
         if not self.line_name:

@@ -134,11 +134,7 @@ class Witnesses:
 
     def _list_reader(self, element: int) -> int:
         """Return the transaction that read the shortest list which contains the element."""
-        history, lists = self._history, self._lists
-        key = lists.key[element]
-        reads = np.flatnonzero(
-            lists.is_read & (history.step_key == key) & (history.step_value > element - lists.first[key])
-        )
+        history, reads = self._history, self._lists.reads_of(element)
         return int(history.step_transaction[reads[history.step_value[reads].argmin()]])
 
     def _steps_of(self, members: set[int]) -> Numbers:

@@ -6,7 +6,7 @@ import re
 import time
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits, rejection
@@ -33,7 +33,6 @@ from rashomon.harness.text import counted, list_first
 if TYPE_CHECKING:
     from rashomon.harness.checkers.run.lost_operations import LostOperations
 
-_MIN_MB_TO_EXPLAIN = 16  # memory reserved for findings, even if the verdicts used up the limit
 _MAX_KEYS_IN_SENTENCE = 5
 _MAX_UNDECIDED_IN_STATISTICS = 20
 _MAX_PENDING_IN_SENTENCE = 3
@@ -106,10 +105,8 @@ class Linearizable(Checker):
             from rashomon.harness.checkers.linearizable.explain.findings import explain_violations  # slow to import
 
             reporter.set_phase("explaining")
-            left_mb = max(_MIN_MB_TO_EXPLAIN, reporter.limits.memory_mb - round(max(0.0, budget.grown_mb())))
-            limits = replace(reporter.limits, memory_mb=left_mb)
             since = final_reads_begin(history)
-            part.findings = explain_violations(violated, model, limits, budget.seconds_left, since)
+            part.findings = explain_violations(violated, model, budget.remaining(), budget.seconds_left, since)
             if since is not None:
                 _add_losses(part, violated, model, history, since)
         elif self.linearization and not violated and not undecided:
@@ -138,7 +135,7 @@ class Linearizable(Checker):
                 gone, statistics["gone"] = describe_lost_operations(lost), lost_operation_statistics(lost)
             return CheckResult(self.name, "violation", sentence, findings, statistics, gone=gone)
         if undecided:
-            return CheckResult(self.name, "unknown", undecided, statistics=statistics)
+            return self._unknown(undecided, statistics)
         sentence, linearization = _valid_sentence(statistics), None
         if self.linearization:
             linearization = {key: order for part in parts for key, order in part.linearization.items()}
@@ -146,9 +143,6 @@ class Linearizable(Checker):
             if missing:
                 sentence, linearization = f"{sentence}; the linearization could not be computed: {missing}", None
         return CheckResult(self.name, "valid", sentence, statistics=statistics, linearization=linearization)
-
-    def _unknown(self, sentence: str) -> CheckResult:
-        return CheckResult(self.name, "unknown", sentence)
 
 
 @dataclass
@@ -304,7 +298,7 @@ def _search_window(partition: KeyPartition, current: HistoryOperation) -> tuple[
         (
             operation.call_ns
             for operation in partition.operations
-            if operation.began <= position and operation.ended is not None and operation.ended >= position
+            if operation.ended is not None and operation.began <= position <= operation.ended
         ),
         default=current.call_ns,
     )

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from contextlib import closing
 from typing import Any
 
 from rashomon.harness.checkers.limits import Budget
@@ -149,17 +150,14 @@ def _linearize_in_process(
 ) -> dict[str, list[HistoryOperation]]:
     assert isinstance(model, GuardedModel)
     deadline = time.monotonic() + budget.seconds_left
-    partition_by_job = {
-        Job(_indexes_in_process, (partition.operations, model.model)): partition for partition in partitions
-    }
+    jobs = [Job(_indexes_in_process, (partition.operations, model.model)) for partition in partitions]
     orders: dict[str, list[HistoryOperation]] = {}
-    with ProcessPool(1) as pool:
-        for job in pool.run(list(partition_by_job), budget.limits, deadline, budget.check):
+    with closing(ProcessPool(1)) as pool:  # a single worker finishes the jobs in their order
+        for partition, job in zip(partitions, pool.run(jobs, budget.limits, deadline, budget.check), strict=True):
             if job.stopped is not None:
                 raise job.stopped
-            partition = partition_by_job[job]
             orders[partition.key] = [partition.operations[index] for index in job.value]
-    return {partition.key: orders[partition.key] for partition in partitions}
+    return orders
 
 
 def _indexes_in_process(

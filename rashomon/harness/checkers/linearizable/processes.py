@@ -33,8 +33,7 @@ from dataclasses import dataclass, field
 from multiprocessing.connection import Connection, wait
 from pathlib import Path
 from queue import SimpleQueue
-from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget, Stopped, out_of_memory, out_of_time
@@ -76,15 +75,7 @@ class ProcessPool:
         self._size = size
         self._workers: list[_Worker] = []
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self._end_all()
-
-    def _end_all(self) -> None:
+    def close(self) -> None:
         for worker in self._workers:
             worker.end()
         self._workers = []
@@ -127,7 +118,7 @@ class ProcessPool:
 
     def restart_with_one_process(self) -> None:
         """Kill all workers and use a single worker from now on, so that it gets the whole memory limit."""
-        self._end_all()
+        self.close()
         self._size = 1
 
     def _idle_worker(self, busy: dict[Connection[Any, Any], _Worker]) -> _Worker:

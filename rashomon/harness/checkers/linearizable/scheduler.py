@@ -18,7 +18,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
@@ -183,6 +183,10 @@ def _undecided(partitions: Sequence[KeyPartition]) -> list[KeyPartition]:
     return [partition for partition in partitions if partition.result is None and partition.stopped is None]
 
 
+def _stopped_by(limit: str, partitions: Sequence[KeyPartition]) -> list[KeyPartition]:
+    return [partition for partition in partitions if partition.limit_reached == limit]
+
+
 def _search_briefly(
     partitions: Sequence[KeyPartition], model: Model, budget: Budget, reporter: ProgressReporter
 ) -> list[KeyPartition]:
@@ -204,7 +208,7 @@ def _search_here(partitions: Sequence[KeyPartition], model: Model, budget: Budge
         for index, partition in enumerate(partitions):
             budget.limit_seconds(max(0.0, budget.seconds_left / (len(partitions) - index)))
             _search(partition, model, budget, reporter)
-        out_of_time = [partition for partition in partitions if partition.limit_reached == "time"]
+        out_of_time = _stopped_by("time", partitions)
         # The last partition had all the remaining time, so retry only if some of it is left.
         partitions = out_of_time if budget.seconds_left > 0 else []
         for partition in partitions:
@@ -228,12 +232,12 @@ def _search_in_processes(
 ) -> None:
     from rashomon.harness.checkers.linearizable.processes import Job, ProcessPool  # rarely needed, slow to import
 
-    limits = replace(budget.limits, memory_mb=max(16, budget.limits.memory_mb - round(max(0.0, budget.grown_mb()))))
+    limits = budget.remaining()
     budget.limit_seconds(budget.seconds_left)
     deadline = time.monotonic() + budget.seconds_left
     unguarded = model.model if isinstance(model, GuardedModel) else model
     out_of_memory: list[KeyPartition] = []
-    with ProcessPool(jobs) as pool:
+    with closing(ProcessPool(jobs)) as pool:
         while partitions:
             partition_by_job = {
                 Job(_decide_in_process, (partition.operations, unguarded)): partition for partition in partitions
@@ -255,9 +259,9 @@ def _search_in_processes(
                 return
             if time.monotonic() >= deadline:
                 return
-            out_of_time = [partition for partition in partitions if partition.limit_reached == "time"]
+            out_of_time = _stopped_by("time", partitions)
             if min(jobs, len(partitions)) > 1:  # otherwise the key already had the whole memory limit
-                out_of_memory += [partition for partition in partitions if partition.limit_reached == "memory"]
+                out_of_memory += _stopped_by("memory", partitions)
             partitions = out_of_time
             if not out_of_time:
                 partitions, out_of_memory, jobs = out_of_memory, [], 1
@@ -279,5 +283,5 @@ def _with_own_operations(result: PartitionResult, operations: Sequence[HistoryOp
     return replace(
         result,
         proof=[own.get(copy.index, copy) for copy in result.proof],
-        failing_operation=None if failing is None else own.get(failing.index, failing),
+        failing_operation=failing and own.get(failing.index, failing),
     )

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_array
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, show
 
@@ -18,7 +19,16 @@ class _AuctionHouse(NamedTuple):
     """Pairs of an auction's name and its data: the owner, `open` or `closed`, the highest bidder, and the highest bid."""
 
 
-class Auction(Model):
+def _is_name(value: Any) -> bool:
+    return isinstance(value, str)
+
+
+def _is_list_of(*types: type) -> Callable[[Any], bool]:
+    """Return a predicate for arrays whose items have exactly the given types, in order."""
+    return lambda value: is_array(value) and tuple(map(type, value)) == types
+
+
+class Auction(ModelWithSignatures):
     """An auction house in which people register, open auctions, bid on them and close them.
 
     If there was no bid, `close` returns `[null, 0]`.
@@ -37,6 +47,13 @@ class Auction(Model):
     }
     changes = ("register", "open", "bid", "close")
     observations = ("look",)
+    value_types = {
+        "register": (_is_name, "register takes a name"),
+        "look": (_is_name, "look takes a name"),
+        "open": (_is_list_of(str, str), "open takes [person, auction], both names"),
+        "close": (_is_list_of(str, str), "close takes [person, auction], both names"),
+        "bid": (_is_list_of(str, str, int), "bid takes [person, auction, amount], two names and a whole number"),
+    }
 
     def initial(self) -> State:
         return _AuctionHouse(frozenset(), frozenset())
@@ -51,21 +68,6 @@ class Auction(Model):
     def pure(self, operation: HistoryOperation) -> bool:
         is_rejected = isinstance(operation.result, str) or operation.result is False
         return operation.f == "look" or (operation.type == "ok" and is_rejected)
-
-    def problem(self, operation: HistoryOperation) -> str | None:
-        f, value = operation.f, operation.value
-        if f in ("register", "look") and not isinstance(value, str):
-            return f"{f} takes a name, not {show(value)}"
-        if f in ("open", "close") and not _is_list_of(value, str, str):
-            return f"{f} takes [person, auction], both names, not {show(value)}"
-        if f == "bid" and not _is_list_of(value, str, str, int):
-            return f"bid takes [person, auction, amount], two names and a whole number, not {show(value)}"
-        return super().problem(operation)
-
-
-def _is_list_of(value: Any, *types: type) -> bool:
-    """Return whether the value is an array whose items have exactly the given types, in order."""
-    return isinstance(value, list | tuple) and list(map(type, value)) == list(types)
 
 
 def _execute(house: _AuctionHouse, f: str, value: Any) -> tuple[Any, _AuctionHouse]:

@@ -10,16 +10,22 @@ from typing import Any
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel, operations_by_key
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_array
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import check_run_by_rules
 from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, end_of, grouped, successes_of
-from rashomon.harness.history.values import describe_unexpected_value, show
+from rashomon.harness.history.values import show
 from rashomon.harness.text import counted
 
 
-class BankAccounts(RuleModel):
+def _has_balances(result: Any) -> bool:
+    balances = list(result.values()) if isinstance(result, dict) else result
+    return is_array(balances) and all(balance is None or _is_number(balance) for balance in balances)
+
+
+class BankAccounts(RuleModel, ModelWithSignatures):
     """Accounts between which clients transfer money, as in Jepsen's bank test. Every read must see the same total.
 
     The total is the initial value if one is given (`--initial 100`), and otherwise the total that most reads saw, or
@@ -34,6 +40,10 @@ class BankAccounts(RuleModel):
     }
     changes = ("transfer",)
     observations = ("read",)
+    takes_no_value = ("read",)
+    result_types = {
+        "read": (_has_balances, "a read of a bank returns the balances as an object or an array of numbers")
+    }
 
     def __init__(self, total: Any = None) -> None:
         if total is not None and not _is_number(total):
@@ -42,13 +52,6 @@ class BankAccounts(RuleModel):
 
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == "read"
-
-    def problem(self, operation: HistoryOperation) -> str | None:
-        if operation.f == "read" and operation.value is not None:
-            return describe_unexpected_value("read", operation.value)
-        if operation.f == "read" and operation.type == "ok" and not _has_balances(operation):
-            return f"a read of a bank returns the balances as an object or an array of numbers, not {show(operation.result)}"
-        return super().problem(operation)
 
     def shows_change(self, observations: Iterable[HistoryOperation]) -> bool:
         first_by_key: dict[str, Any] = {}
@@ -146,12 +149,6 @@ def _is_number(value: Any) -> bool:
 def _exact(number: float) -> Decimal:
     """Return a number as it was written, so that 0.1 and 0.2 add up to 0.3."""
     return Decimal(number if isinstance(number, int) else repr(number))
-
-
-def _has_balances(read: HistoryOperation) -> bool:
-    return isinstance(read.result, dict | list | tuple) and all(
-        balance is None or _is_number(balance) for balance in _balances(read).values()
-    )
 
 
 def _balances(read: HistoryOperation) -> Mapping[Any, Any]:

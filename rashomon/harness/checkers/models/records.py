@@ -27,6 +27,7 @@ from rashomon.harness.checkers.models.shared.convergence import (
     node_of,
     split_operations,
 )
+from rashomon.harness.checkers.models.shared.signatures import is_array_or_null
 from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, failed_write_seen, invoked
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission
@@ -36,7 +37,7 @@ from rashomon.harness.checkers.run.replica_gap import ReplicaGap
 from rashomon.harness.checkers.text.describe import called, returned, what
 from rashomon.harness.history.events import RESENT_WITHOUT_ID, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events, precedes
-from rashomon.harness.history.values import canonical, describe_unexpected_value, show
+from rashomon.harness.history.values import canonical, show
 from rashomon.harness.text import counted, join_names, list_names
 
 CREATE, LIST = "create", "list"
@@ -60,17 +61,12 @@ class Records(EventualModel):
     }
     changes = (CREATE,)
     observations = (LIST, READ_BACK)
+    takes_no_value = (LIST,)
+    result_types = {LIST: (is_array_or_null, "a list of records returns an array")}
     traits = ModelTraits(missing_updates_rule="rashomon.harness.checkers.models.records:find_missing_records")
 
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f in self.observations
-
-    def problem(self, operation: HistoryOperation) -> str | None:
-        if operation.f == LIST and operation.value is not None:
-            return describe_unexpected_value(LIST, operation.value)
-        if operation.f == LIST and not isinstance(operation.result, list | tuple | None):
-            return f"a list of records returns an array, not {show(operation.result)}"
-        return super().problem(operation)
 
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
         if reads_by_id(record):

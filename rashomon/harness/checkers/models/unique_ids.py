@@ -7,15 +7,16 @@ from collections.abc import Sequence
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import RuleChecker
 from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, grouped, successes_of
-from rashomon.harness.history.values import canonical, describe_unexpected_value, show
+from rashomon.harness.history.values import canonical, show
 
 
-class UniqueIds(RuleModel):
+class UniqueIds(RuleModel, ModelWithSignatures):
     """A generator that never returns the same ID twice. An ID can be any JSON value.
 
     Two IDs are the same if they are equal as JSON: 1 and 1.0 are the same number, but differ from true and from "1". The
@@ -25,11 +26,7 @@ class UniqueIds(RuleModel):
     name = "unique-ids"
     functions = {"generate": "returns an ID that no other operation returns"}
     observations = ("generate",)
-
-    def problem(self, operation: HistoryOperation) -> str | None:
-        if operation.f == "generate" and operation.value is not None:
-            return describe_unexpected_value(operation.f, operation.value)
-        return super().problem(operation)
+    takes_no_value = ("generate",)
 
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
         generated = successes_of(record.operations)

@@ -30,7 +30,7 @@ class Assertions(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if not options.assertions:
-            return CheckResult(self.name, "unknown", "the system has no `assertions`: add some, or remove this checker")
+            return self._unknown("the system has no `assertions`: add some, or remove this checker")
         recorded = {event.get(_ASSERTION): event for event in recorded_by_harness(history, _ASSERTION)}
         findings, doubts = list[Finding](), list[str]()
         for name in options.assertions:
@@ -44,7 +44,7 @@ class Assertions(Checker):
         if findings:
             return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings)
         if doubts:
-            return CheckResult(self.name, "unknown", doubts[0])
+            return self._unknown(doubts[0])
         return CheckResult(
             self.name, "valid", f"{counted(len(options.assertions), 'assertion')} held after the recovery"
         )

@@ -68,7 +68,7 @@ class Availability(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         statistics = measure(history, options)
         if statistics is None:
-            return CheckResult(self.name, "unknown", "there is nothing to measure: no client sent an operation")
+            return self._unknown("there is nothing to measure: no client sent an operation")
         statistics |= _failover_statistics(history, options)
         return CheckResult(self.name, "valid", _sentence(statistics), statistics=statistics)
 

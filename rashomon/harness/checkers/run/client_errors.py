@@ -65,14 +65,7 @@ from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors,
 from rashomon.harness.checkers.run.liveness import PROGRESS, STALLED
 from rashomon.harness.checkers.run.unusable_operations import find_unusable_operation
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import (
-    HARNESS,
-    NEMESIS,
-    RESOURCE,
-    WORK_OVER,
-    Event,
-    recorded_by_harness,
-)
+from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, WORK_OVER, Event, recorded_by_harness
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operation_errors import DESCRIPTION, OperationError, is_connect_failure
 from rashomon.harness.text import counted
@@ -114,17 +107,17 @@ class ClientErrors(Checker):
         if (overload := _describe_overload(errors)) is None:
             return result
         statistics = {**result.statistics, OVERLOAD: overload}
-        return CheckResult(self.name, "unknown", overload, statistics=statistics, unmet=OPERATIONS_WORKED)
+        return self._unknown(overload, statistics, unmet=OPERATIONS_WORKED)
 
     def _check_for_bugs(
         self, history: Sequence[Event], options: CheckOptions, errors: Sequence[ErrorCount], found_nothing: set[str]
     ) -> CheckResult:
         if options.requests_may_be_wrong and (sentence := _misunderstanding_in(history)):
             statistics = {MISUNDERSTANDING: sentence, "doubt": sentence}
-            return CheckResult(self.name, "unknown", sentence, statistics=statistics)
+            return self._unknown(sentence, statistics)
         if errors and options.requests_may_be_wrong and (unusable := find_unusable_operation(history)):
             statistics = {"unusable": unusable.f, "doubt": unusable.sentence, "stall_doubt": unusable.sentence}
-            return CheckResult(self.name, "unknown", unusable.sentence, statistics=statistics, unmet=OPERATIONS_WORKED)
+            return self._unknown(unusable.sentence, statistics, unmet=OPERATIONS_WORKED)
         result = self._check_responses(history, options, errors, found_nothing)
         has_bugs = any(error.typical.may_be_client_bug for error in errors)
         doubt = _doubt_about_stall(history, options.recovery_seconds) if has_bugs else None
@@ -146,7 +139,7 @@ class ClientErrors(Checker):
                     "successful. Read every response completely, do not suppress timeouts, do not share a connection between "
                     "client objects, and do not reuse a connection after an error"
                 )
-                return CheckResult(self.name, "unknown", sentence, statistics={"doubt": sentence})
+                return self._unknown(sentence, {"doubt": sentence})
         bugs = [error for error in errors if error.is_mistake and error.without_fault]
         if bugs:
             worst = max(bugs, key=lambda error: error.without_fault)
@@ -158,7 +151,7 @@ class ClientErrors(Checker):
                 if worst.place == DESCRIPTION
                 else "Fix the client. If a response does not contain a result, raise an exception explicitly"
             )
-            return CheckResult(self.name, "unknown", sentence)
+            return self._unknown(sentence)
         for f in sorted({error.f for error in errors if error.of_missing_keys} - found_nothing):
             worst = max((error for error in errors if error.f == f), key=lambda error: error.of_missing_keys)
             sentence = (
@@ -166,7 +159,7 @@ class ClientErrors(Checker):
                 "If only a missing key gets that response, make the client return its value, such as null (in a description, "
                 "list the response under `missing`). Otherwise make the store respond differently to a missing key"
             )
-            return CheckResult(self.name, "unknown", sentence)
+            return self._unknown(sentence)
         without_replica, elsewhere = _successes_while_unreachable(history)
         if without_replica:
             sentence = (
@@ -175,7 +168,7 @@ class ClientErrors(Checker):
                 "every method send a request to that replica. An embedded database needs `run: exec sleep infinity` and "
                 "`faults: none`"
             )
-            return CheckResult(self.name, "unknown", sentence)
+            return self._unknown(sentence)
         return self._note_habits(history, options, elsewhere)
 
     def _note_habits(self, history: Sequence[Event], options: CheckOptions, elsewhere: Counter[str]) -> CheckResult:

@@ -147,9 +147,9 @@ class Conditions(Checker):
         if violations := [result for result in unmet if result.verdict == "violation"]:
             return violations[0]
         if event := recorded_conditions(history).get(FIX_EXERCISED):  # it is recorded only if it is not met
-            return CheckResult(self.name, "unknown", str(event["value"]), unmet=FIX_EXERCISED)
+            return self._unknown(str(event["value"]), unmet=FIX_EXERCISED)
         if options.minimum_operations and (problem := _problem_of_operations_in_run(history, options)):
-            return CheckResult(self.name, "unknown", problem, unmet=OPERATIONS_WORKED)
+            return self._unknown(problem, unmet=OPERATIONS_WORKED)
         return unmet[0] if unmet else CheckResult(self.name, "valid", "all conditions are met")
 
     def _unmet_after_healing(self, history: Sequence[Event], options: CheckOptions) -> Iterator[CheckResult]:
@@ -159,7 +159,7 @@ class Conditions(Checker):
             event = recorded.get(condition)
             if event is None:
                 sentence = "the run ended before its recovery was verified, so it may have missed a lost write"
-                yield CheckResult(self.name, "unknown", sentence, unmet=condition)
+                yield self._unknown(sentence, unmet=condition)
             elif "anomaly" in event:
                 findings = [
                     Finding(
@@ -174,7 +174,7 @@ class Conditions(Checker):
                 ]
                 yield CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, unmet=condition)
             elif not event["is_met"]:
-                yield CheckResult(self.name, "unknown", str(event["value"]), unmet=condition)
+                yield self._unknown(str(event["value"]), unmet=condition)
 
 
 def recorded_conditions(history: Sequence[Event]) -> dict[str, Event]:

@@ -48,7 +48,7 @@ class ReportedViolations(Checker):
         sentence = (
             "invariants are checked only in runs that are simulated or use local processes, and that run to the end"
         )
-        return CheckResult(self.name, "unknown", sentence)
+        return self._unknown(sentence)
 
 
 def _describe(event: Event) -> str:

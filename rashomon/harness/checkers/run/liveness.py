@@ -93,7 +93,7 @@ class Liveness(Checker):
         if findings:
             return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, statistics)
         if doubts:
-            return CheckResult(self.name, "unknown", "; ".join(doubts), statistics=statistics)
+            return self._unknown("; ".join(doubts), statistics)
         untested = "no replica crashed, but the run ended before recovery was tested"
         sentence = progress[0] if progress else untested
         if statistics:

@@ -17,7 +17,7 @@ from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import DELETE, RETURNS_VALUE, SETS_VALUE, UPDATES
-from rashomon.harness.history.operations import HistoryOperation, end_of, pair_events, precedes, successes_of
+from rashomon.harness.history.operations import HistoryOperation, calls_of, end_of, pair_events, precedes, successes_of
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, list_first
 
@@ -72,7 +72,7 @@ def find_lost_operations(
     path = traits_of(model).lost_operations_rule
     if path is None:
         return None
-    changes = [operation for operation in operations if operation.f in UPDATES and _may_have_effect(operation, model)]
+    changes = [operation for operation in calls_of(operations, *UPDATES) if _may_have_effect(operation, model)]
     last_reads = [read for read in successes_of(operations, *RETURNS_VALUE) if read.began > final_reads]
     repeated = [read for read in last_reads if read.began > last_round]
     if len(repeated) >= MIN_FINAL_READS and {read.replica for read in repeated} == {

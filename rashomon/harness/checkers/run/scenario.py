@@ -28,7 +28,7 @@ class ScenarioChecker(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if options.scenario is None:
-            return CheckResult(self.name, "unknown", "the run has no scenario: remove this checker from the campaign")
+            return self._unknown("the run has no scenario: remove this checker from the campaign")
         record = pair_events(history)
         by_process: dict[int | str, deque[HistoryOperation]] = defaultdict(deque)
         for operation in in_call_order(record.with_failed()):
@@ -45,7 +45,7 @@ class ScenarioChecker(Checker):
                 sentence = (
                     f"the run deviated from the scenario: operation {number}, {_describe(expected)}, {difference}"
                 )
-                return CheckResult(self.name, "unknown", sentence, statistics={"checked": checked})
+                return self._unknown(sentence, {"checked": checked})
         sentence = f"all {checked} outcomes match the scenario"
         return CheckResult(self.name, "valid", sentence, statistics={"checked": checked})
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any, ClassVar
 
 from rashomon.harness.checkers.anomalies import Anomaly
@@ -23,6 +24,7 @@ from rashomon.harness.history.operations import (
     HistoryOperation,
     PairedOperations,
     calls_of,
+    grouped,
     in_call_order,
     last_return_ns,
     pair_events_in_parts,
@@ -41,9 +43,9 @@ class KeyHistory:
     """The operations on one key."""
 
     key: str
-    operations: list[HistoryOperation] = field(default_factory=list)
+    operations: list[HistoryOperation]
     """The operations with the outcome `ok` or `info`, in the order of invocation."""
-    failed: list[HistoryOperation] = field(default_factory=list)
+    failed: list[HistoryOperation]
 
     def ok(self, f: str) -> list[HistoryOperation]:
         """Return the acknowledged operations of the function `f`."""
@@ -90,13 +92,13 @@ class SinglePassChecker(Checker):
                 keys += self._check_keys(record, budget, options.model)
                 del record  # otherwise it would stay in memory while the next part is read
         except BadHistory as error:
-            return CheckResult(self.name, "unknown", f"the history is malformed and cannot be checked: {error}")
+            return self._unknown(f"the history is malformed and cannot be checked: {error}")
         except Stopped as stopped:
             if not self.findings:
-                return CheckResult(self.name, "unknown", stopped.explanation)
+                return self._unknown(stopped.explanation)
         verdict: Verdict = "violation" if self.findings else "valid"
         if not operations:
-            return CheckResult(self.name, "unknown", "there is nothing to check: no client completed an operation")
+            return self._unknown("there is nothing to check: no client completed an operation")
         findings = sort_findings(self.findings)
         return CheckResult(self.name, verdict, self.summary(), findings, {"keys": keys, **self.statistics})
 
@@ -162,9 +164,5 @@ class SinglePassChecker(Checker):
 
 
 def split_by_key(record: PairedOperations) -> list[KeyHistory]:
-    keys: dict[str, KeyHistory] = {}
-    for operation in record.operations:
-        keys.setdefault(operation.key, KeyHistory(operation.key)).operations.append(operation)
-    for operation in record.failed:
-        keys.setdefault(operation.key, KeyHistory(operation.key)).failed.append(operation)
-    return list(keys.values())
+    operations, failed = grouped(record.operations, attrgetter("key")), grouped(record.failed, attrgetter("key"))
+    return [KeyHistory(key, operations[key], failed[key]) for key in operations | failed]

@@ -112,7 +112,7 @@ class _ViolationSearch:
     def _apply_weakening(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
         """Return the operations with each weakened operation replaced or removed, and without the values in `unwritten`."""
         rest = [self.weakened.get(operation.index, operation) for operation in operations]
-        kept = [operation for operation in rest if operation is not None]
+        kept = list(filter(None, rest))
         return _without_values(kept, self.unwritten, self.model) if self.unwritten else kept
 
     def _part(self, result: PartitionResult) -> tuple[Sequence[HistoryOperation], PartitionResult]:
@@ -216,7 +216,7 @@ class _ViolationSearch:
 def _without_values(
     operations: Sequence[HistoryOperation], values: set[Hashable], model: Model
 ) -> list[HistoryOperation]:
-    return project(operations, model, set(values_of(operations, model) or []) - values)
+    return project(operations, model, set(values_of(operations, model)) - values)
 
 
 def _unproved_counterexample(operations: Sequence[HistoryOperation], result: PartitionResult) -> Counterexample:

@@ -9,7 +9,6 @@ In this module, the parameter `named` holds the operations that the checking alg
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
 from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Generic
@@ -36,10 +35,10 @@ If the proof is larger, the core is searched for in the history instead.
 
 
 @dataclass
-class Translation(ABC):
+class Translation:
     """The operations of one key, translated to another model whose violations are easier to explain.
 
-    A translated operation has the same index as the original.
+    A translated operation has the same index as the original. An instance of this base class leaves them unchanged.
     """
 
     operations: list[HistoryOperation]
@@ -56,9 +55,9 @@ class Translation(ABC):
         """Return the original operation that justifies the translation of this operation, if it needs one."""
         return None
 
-    @abstractmethod
-    def explain(self, violation: Violation, shown: Sequence[HistoryOperation]) -> Explanation:
-        """Describe a violation of the translated operations. `shown` are the original operations of the finding."""
+    def explain(self, violation: Violation, shown: Sequence[HistoryOperation]) -> Explanation | None:
+        """Describe a violation, or return None to leave that to the model. `shown` are the original operations."""
+        return None
 
 
 class ModelExplainer(Generic[ModelType]):

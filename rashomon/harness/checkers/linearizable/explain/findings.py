@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import dataclasses
 import time
-from collections.abc import Sequence
-from contextlib import nullcontext
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from contextlib import closing, nullcontext
 from itertools import islice
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import EXTRA_TIME_SHARE, Budget, Stopped, with_extra_time
-from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.counterexample import Counterexample, find_counterexamples
 from rashomon.harness.checkers.linearizable.explain.explainer import Translation, explainer_of
+from rashomon.harness.checkers.linearizable.explain.proof import Proof
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation import add_failed_operations
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
@@ -72,7 +71,7 @@ def explain_violations(
             raise Stopped("cancelled", "", "")
 
     try:
-        with ProcessPool(1) as pool:
+        with closing(ProcessPool(1)) as pool:
             (done,) = pool.run([job], limits, deadline, check_canceled)
             findings: list[Finding] | None = done.value
     except Stopped:
@@ -144,7 +143,6 @@ def _findings_of_partition(
 ) -> list[Finding]:
     """Return the findings for one partition. Findings with the same proof, or about the same writes and values, are merged."""
     view = _view(partition, model, budget)
-    view.final_reads = final_reads
     by_subject: dict[frozenset[object], Finding] = {}
     damage = explainer_of(model).explain_final_state(partition.operations, final_reads)
     if damage is not None:
@@ -153,7 +151,7 @@ def _findings_of_partition(
     for counterexample in islice(counterexamples, _MAX_FINDINGS_PER_KEY):
         if damage is not None and _is_same_read(counterexample.failing_operation, damage.also_named[-1]):
             continue
-        finding = _finding(view, counterexample, budget)
+        finding = _finding(partition.key, view, counterexample, budget, final_reads)
         if budget.checks_left >= 0:  # otherwise the proof was cut short
             by_subject.setdefault(_subject(counterexample), finding)
         budget.checks_left = min(budget.checks_left, checks_left)
@@ -185,59 +183,37 @@ def _subject(counterexample: Counterexample) -> frozenset[object]:
     )
 
 
-@dataclass
-class _View:
-    """The operations to explain: either a partition's own operations, or their translation to another model."""
-
-    partition: KeyPartition
-    operations: list[HistoryOperation]
-    failed: list[HistoryOperation]
-    model: Model
-    result: PartitionResult
-    translation: Translation | None = None
-    final_reads: int | None = None
-
-    def __post_init__(self) -> None:
-        self._originals = indexed((*self.partition.operations, *self.partition.failed))
-
-    def original(self, operation: HistoryOperation) -> HistoryOperation:
-        """Return the partition's original operation for an operation that may have been translated."""
-        return self._originals[operation.index]
-
-    def shown(self, counterexample: Counterexample) -> list[HistoryOperation]:
-        """Return the original operations to show in the finding, including any that justify the translation."""
-        shown = set(map(self.original, counterexample.proof.shown))
-        shown |= set(self.evidence(counterexample))
-        return in_call_order(shown)
-
-    def evidence(self, counterexample: Counterexample) -> list[HistoryOperation]:
-        """Return the operations of the partition that justify the translation of the core."""
-        if self.translation is None:
-            return []
-        return [
-            evidence
-            for evidence in map(self.translation.evidence_for, counterexample.proof.core)
-            if evidence is not None
-        ]
-
-
-def _view(partition: KeyPartition, model: Model, budget: Budget) -> _View:
+def _view(partition: KeyPartition, model: Model, budget: Budget) -> Translation:
+    """Return the operations to explain: their translation to another model, or else the partition's own operations."""
     assert partition.result is not None
-    translation = explainer_of(model).translate(partition, budget)
-    if translation is None:
-        return _View(partition, partition.operations, partition.failed, model, partition.result)
-    return _View(
-        partition, translation.operations, translation.failed, translation.model, translation.result, translation
+    return explainer_of(model).translate(partition, budget) or Translation(
+        partition.operations,
+        partition.failed,
+        model,
+        partition.result,
+        indexed((*partition.operations, *partition.failed)),
     )
 
 
-def _finding(view: _View, counterexample: Counterexample, budget: Budget) -> Finding:
+def _shown(view: Translation, proof: Proof) -> list[HistoryOperation]:
+    """Return the original operations to show in the finding, including any that justify the translation."""
+    return in_call_order({*map(view.original, proof.shown), *_evidence(view, proof)})
+
+
+def _evidence(view: Translation, proof: Proof) -> Iterable[HistoryOperation]:
+    """Return the operations of the partition that justify the translation of the core."""
+    return filter(None, map(view.evidence_for, proof.core))
+
+
+def _finding(
+    key: str, view: Translation, counterexample: Counterexample, budget: Budget, final_reads: int | None
+) -> Finding:
     proof, failing = counterexample.proof, counterexample.failing_operation
-    explanation = _explain(view, counterexample, budget)
+    explanation = _explain(view, proof, budget, final_reads) if proof.core else _without_proof(failing)
     if explanation.anomaly == "no order" and len(proof.all_writers) > len(proof.shown):
-        counterexample = dataclasses.replace(counterexample, proof=dataclasses.replace(proof, shown=proof.all_writers))
-        explanation = _explain(view, counterexample, budget)
-    shown = view.shown(counterexample)
+        proof = dataclasses.replace(proof, shown=proof.all_writers)
+        explanation = _explain(view, proof, budget, final_reads)
+    shown = _shown(view, proof)
     if len(shown) > _MAX_UNPROVED_OPERATIONS and not proof.is_minimal:
         shown = sorted(shown, key=lambda operation: abs(operation.began - failing.began))[:_MAX_UNPROVED_OPERATIONS]
     by_index = indexed((*map(view.original, explanation.also_named), *shown))
@@ -246,9 +222,10 @@ def _finding(view: _View, counterexample: Counterexample, budget: Budget) -> Fin
         checker=_CHECKER,
         anomaly=explanation.anomaly,
         sentence=explanation.sentence + not_minimal,
-        key=view.partition.key,
+        key=key,
         operations=[operation.as_json() for operation in in_call_order(by_index.values())],
-        prefix_end=_end(view, counterexample),
+        # The proof can end later: only a later read may reveal which value an append extended.
+        prefix_end=last_return_ns([failing, *_evidence(view, proof)]),
         minimal=proof.is_minimal,
         suggests_initial_value=explanation.suggests_initial_value,
         omission=explanation.omission,
@@ -256,19 +233,7 @@ def _finding(view: _View, counterexample: Counterexample, budget: Budget) -> Fin
     )
 
 
-def _end(view: _View, counterexample: Counterexample) -> int | None:
-    """Return the time, in nanoseconds, at which the violation is proved.
-
-    This can be after the failing operation returns. For example, only a later read may reveal which value an append
-    extended.
-    """
-    return last_return_ns([counterexample.failing_operation, *view.evidence(counterexample)])
-
-
-def _explain(view: _View, counterexample: Counterexample, budget: Budget) -> Explanation:
-    proof, failing = counterexample.proof, counterexample.failing_operation
-    if not proof.core:
-        return _without_proof(failing)
+def _explain(view: Translation, proof: Proof, budget: Budget, final_reads: int | None) -> Explanation:
     violation = Violation(
         core=proof.core,
         shown=proof.shown,
@@ -276,13 +241,11 @@ def _explain(view: _View, counterexample: Counterexample, budget: Budget) -> Exp
         failed=view.failed,
         model=view.model,
         budget=budget,
-        final_reads=view.final_reads,
+        final_reads=final_reads,
         possible_states=proof.possible_states,
         assumes_owners=proof.assumes_owners,
     )
-    if view.translation is not None:
-        return view.translation.explain(violation, view.shown(counterexample))
-    return _describe(violation)
+    return view.explain(violation, _shown(view, proof)) or _describe(violation)
 
 
 def _describe(violation: Violation) -> Explanation:

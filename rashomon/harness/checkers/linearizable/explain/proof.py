@@ -138,6 +138,6 @@ def _find_conflicting_values(operations: Sequence[HistoryOperation], model: Mode
     # A value that every read contains is the least likely cause.
     reads = [set(map(canonical, values_read(read))) for read in successes_of(operations, *READ_ALL)]
     always_read = set.intersection(*reads) if reads else set()
-    latest_first = (values_of(operations, model) or [])[::-1]
+    latest_first = values_of(operations, model)[::-1]
     smallest = find_smallest(sorted(latest_first, key=always_read.__contains__), fails)
     return set(smallest) if fails(smallest) else set()

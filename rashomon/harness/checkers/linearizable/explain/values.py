@@ -33,11 +33,11 @@ def values_read(operation: HistoryOperation) -> list[Any]:
     return [entry[0] for entry in values] if operation.f == "list" else list(values)
 
 
-def values_of(operations: Sequence[HistoryOperation], model: Model) -> list[Hashable] | None:
-    """Return all values, ordered by when they were last written or observed. Returns None if the model is not a container."""
+def values_of(operations: Sequence[HistoryOperation], model: Model) -> list[Hashable]:
+    """Return all values, ordered by when they were last written or observed. Only a container has any."""
     explainer = explainer_of(model)
     if not explainer.is_container:
-        return None
+        return []
     last: dict[Hashable, None] = {}
     for operation in operations:
         for value in _values_in(operation, explainer):
@@ -47,9 +47,9 @@ def values_of(operations: Sequence[HistoryOperation], model: Model) -> list[Hash
 
 
 def _values_in(operation: HistoryOperation, explainer: ModelExplainer[Any]) -> list[Hashable]:
-    if operation.f in READ_ALL:
-        return [canonical(value) for value in values_read(operation)]
-    return explainer.values_touched(operation)
+    return (
+        list(map(canonical, values_read(operation))) if operation.f in READ_ALL else explainer.values_touched(operation)
+    )
 
 
 def project(

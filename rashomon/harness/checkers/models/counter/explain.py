@@ -20,6 +20,7 @@ from rashomon.harness.checkers.linearizable.explain.core import Core, find_small
 from rashomon.harness.checkers.linearizable.explain.explainer import MAX_REPORTED_OPERATIONS, ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation import find_explaining
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
+from rashomon.harness.checkers.models.counter.model import have_one_sign, nonzero_adds
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import fact, format_finding, timeline
 from rashomon.harness.checkers.result import Omission
@@ -44,14 +45,14 @@ class CounterExplainer(ModelExplainer[Model]):
             operation for operation in violation.core if operation.type == "ok" and operation.result is not None
         ]
         observers.sort(key=end_of, reverse=True)
-        adds = [operation for operation in violation.known if operation.f == "add" and operation.value]
+        adds = nonzero_adds(violation.known)
         explanation = (
             _not_a_multiple(observers, adds)
             or _out_of_bounds(observers, violation.core, adds)  # yields the shortest explanation
             or _same_sum_twice(observers, adds)
             or _out_of_bounds(observers, set(adds), adds)
         )
-        if explanation is None and _have_one_sign(adds):
+        if explanation is None and have_one_sign(adds):
             explanation = _out_of_bounds(observers, set(adds), adds, by_sums=True)
         explanation = explanation or _no_adds_fit(violation)
         return _with_repeated_adds(violation, explanation) if explanation.anomaly == "counter too high" else explanation
@@ -72,7 +73,7 @@ class CounterExplainer(ModelExplainer[Model]):
     def saw_too_many(self, operation: HistoryOperation, operations: Sequence[HistoryOperation]) -> bool:
         if operation.result is None:
             return False
-        adds = [other for other in operations if other.f == "add" and other.value]
+        adds = nonzero_adds(operations)
         count = operation.result // (adds[0].value if adds else 1) - (operation in adds)
         return bool(count > sum(add.began < end_of(operation) for add in adds if add is not operation))
 
@@ -84,7 +85,7 @@ def _core_from_bounds(
     late = certain[0]
     if late.result is None:
         return []
-    adds = [operation for operation in operations if operation.f == "add" and operation.value]
+    adds = nonzero_adds(operations)
     if _not_a_multiple([late], adds):
         return [late]
     earlier = [operation for operation in certain if operation.result is not None and precedes(operation, late)]
@@ -121,10 +122,6 @@ def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Expla
     hints = [f"{what(add)} began at {called(add)} and may have been applied twice." for add in repeated]
     also_named = (*explanation.also_named, *repeated)
     return Explanation(explanation.anomaly, format_finding(explanation.sentence, *hints), also_named)
-
-
-def _have_one_sign(adds: Sequence[HistoryOperation]) -> bool:
-    return len({add.value > 0 for add in adds}) < 2
 
 
 def _not_a_multiple(observers: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> Explanation | None:
@@ -234,7 +231,7 @@ def _count_of_adds(count: int, observer: HistoryOperation, is_after: bool, by_su
 
 def _same_sum_twice(observers: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain two adds that returned the same sum, which is impossible if all amounts have the same sign."""
-    for first, second in combinations(observers if _have_one_sign(adds) else [], 2):
+    for first, second in combinations(observers if have_one_sign(adds) else [], 2):
         if first.f == second.f == "add" and first.value and second.value and first.result == second.result:
             sentence = format_finding("Two different adds returned the same sum.", *timeline([first, second], _did))
             return Explanation("counter too low", sentence)

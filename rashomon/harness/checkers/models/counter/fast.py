@@ -25,6 +25,7 @@ from rashomon.harness.checkers.linearizable.decision import (
     merge_orders,
     to_decision,
 )
+from rashomon.harness.checkers.models.counter.model import have_one_sign, nonzero_adds
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import fast as register
 from rashomon.harness.checkers.models.shared.monotonic import MonotonicSteps
@@ -105,8 +106,8 @@ def _decide_as_register(operations: Sequence[HistoryOperation], budget: Budget) 
 
 def _as_register(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Translate the adds to compare-and-sets on a register. Raises `Undecided` if that could change the verdict."""
-    adds = [operation for operation in operations if operation.f == "add" and operation.value]
-    if not (all(operation.value > 0 for operation in adds) or all(operation.value < 0 for operation in adds)):
+    adds = nonzero_adds(operations)
+    if not have_one_sign(adds):
         raise Undecided("both positive and negative amounts were added")
     has_indeterminate_adds = False
     sums = {0}

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
-from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_integer, is_integer_or_null
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import describe_unexpected_value, show
+from rashomon.harness.history.values import show
 
 
-class Counter(Model):
+class Counter(ModelWithSignatures):
     """An integer counter that starts at 0.
 
     The value of an `add` may be negative. An `add` returns either null or the new sum.
@@ -24,6 +24,12 @@ class Counter(Model):
     }
     changes = ("add",)
     observations = ("read",)
+    takes_no_value = ("read",)
+    value_types = {"add": (is_integer, "an add takes a whole number")}
+    result_types = {
+        "add": (is_integer_or_null, "an add returns a whole number or null"),
+        "read": (is_integer, "a read of a counter returns a whole number"),
+    }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.counter.fast:CounterAlgorithms",
         explainer="rashomon.harness.checkers.models.counter.explain:CounterExplainer",
@@ -45,18 +51,10 @@ class Counter(Model):
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == "read" or operation.value == 0
 
-    def problem(self, operation: HistoryOperation) -> str | None:
-        if operation.f == "add":
-            if not _is_integer(operation.value):
-                return f"an add takes a whole number, not {show(operation.value)}"
-            if operation.result is not None and not _is_integer(operation.result):
-                return f"an add returns a whole number or null, not {show(operation.result)}"
-        elif operation.f == "read" and operation.value is not None:
-            return describe_unexpected_value("read", operation.value)
-        elif operation.f == "read" and operation.type == "ok" and not _is_integer(operation.result):
-            return f"a read of a counter returns a whole number, not {show(operation.result)}"
-        return super().problem(operation)
+
+def nonzero_adds(operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
+    return [operation for operation in operations if operation.f == "add" and operation.value]
 
 
-def _is_integer(value: Any) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool)
+def have_one_sign(adds: Sequence[HistoryOperation]) -> bool:
+    return len({add.value > 0 for add in adds}) < 2

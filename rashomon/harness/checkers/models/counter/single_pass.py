@@ -10,7 +10,7 @@ from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.checkers.models.shared.wording import action, format_finding
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS, KeyHistory, SinglePassChecker
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes, successes_of
 
 
 class CounterChecker(SinglePassChecker):
@@ -50,7 +50,7 @@ class CounterChecker(SinglePassChecker):
 
     def check_key(self, history: KeyHistory) -> None:
         adds = history.possible("add")
-        returned_adds = _Sums([add for add in adds if add.type == "ok"], lambda add: add.ended or 0)
+        returned_adds = _Sums(successes_of(adds), lambda add: add.ended or 0)
         called_adds = _Sums(adds, lambda add: add.began)
         for operation in history.operations:
             if operation.type == "ok" and operation.result is not None and operation.f in ("read", "add"):

@@ -21,6 +21,7 @@ from rashomon.harness.checkers.models.shared.convergence import (
     split_operations,
 )
 from rashomon.harness.checkers.models.shared.repeated_elements import describe_repeated_elements
+from rashomon.harness.checkers.models.shared.signatures import is_array_or_null
 from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, failed_write_seen, invoked
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.checkers.rule_checker import RuleChecker, check_run_by_rules
@@ -28,7 +29,7 @@ from rashomon.harness.checkers.text.describe import called, returned, via, who
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
-from rashomon.harness.history.values import canonical, describe_unexpected_value, show
+from rashomon.harness.history.values import canonical, show
 from rashomon.harness.text import counted, list_names
 
 
@@ -49,13 +50,8 @@ class EventualSet(EventualModel):
     }
     changes = ("add", "broadcast")
     observations = ("read",)
-
-    def problem(self, operation: HistoryOperation) -> str | None:
-        if operation.f == "read" and operation.value is not None:
-            return describe_unexpected_value("read", operation.value)
-        if operation.f == "read" and not isinstance(operation.result, list | tuple | None):
-            return f"a read of a set returns an array, not {show(operation.result)}"
-        return super().problem(operation)
+    takes_no_value = ("read",)
+    result_types = {"read": (is_array_or_null, "a read of a set returns an array")}
 
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
         keys = split_operations(record)

@@ -21,7 +21,7 @@ from rashomon.harness.checkers.models.kafka.lost import LostMessages
 from rashomon.harness.checkers.models.kafka.steps import PollStep, SendStep, Step, all_steps
 from rashomon.harness.checkers.models.rule_model import RuleModel
 from rashomon.harness.checkers.result import CheckResult, sort_findings
-from rashomon.harness.history.operations import PairedOperations
+from rashomon.harness.history.operations import PairedOperations, in_call_order
 from rashomon.harness.history.values import show
 from rashomon.harness.text import counted
 
@@ -30,7 +30,7 @@ def check_logs(
     model: RuleModel, record: PairedOperations, budget: Budget, final_polls_are_complete: bool
 ) -> CheckResult:
     """Return the verdict on validated operations."""
-    steps = all_steps(budget.checking(sorted(record.with_failed(), key=lambda call: call.began)))
+    steps = all_steps(budget.checking(in_call_order(record.with_failed())))
     findings = Findings(model)
     logs = Logs(findings)
     logs.add_sends(budget.checking(steps))

@@ -32,7 +32,7 @@ from msgspec.structs import replace
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
-from rashomon.harness.history.operations import HistoryOperation, indexed
+from rashomon.harness.history.operations import HistoryOperation, in_call_order, indexed
 from rashomon.harness.history.values import canonical, show
 
 _Text = str | tuple[Any, ...]
@@ -59,7 +59,7 @@ class KeyAsRegister:
         for operation in proof:
             original = self.original[operation.index]
             kept |= {original, *self.evidence_for(original)}
-        return sorted(kept, key=lambda operation: operation.began)
+        return in_call_order(kept)
 
 
 def as_register(operations: Sequence[HistoryOperation], initial: Hashable, budget: Budget) -> KeyAsRegister:
@@ -239,14 +239,14 @@ class _Appends:
             while end and (writer := self._writer_at(whole, end)) is not None:
                 writers.add(writer)
                 end -= len(writer.value)
-        return sorted(writers, key=lambda operation: operation.began)
+        return in_call_order(writers)
 
     def _impossible_result(self, get: HistoryOperation) -> Contradiction:
         proof = [*self._writers_in(get), get]
         return Contradiction("no order of the writes produces the value that was read", proof, is_minimal=True)
 
     def _appended_twice(self, append: HistoryOperation, get: HistoryOperation) -> Contradiction:
-        gets = sorted({self.sighting_by_writer[append][2], get}, key=lambda operation: operation.began)
+        gets = in_call_order({self.sighting_by_writer[append][2], get})
         proof = [*self._writers_in(*gets), *gets]
         return Contradiction("an appended value was read at two different positions", proof, is_minimal=True)
 

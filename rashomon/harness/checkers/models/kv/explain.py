@@ -39,7 +39,7 @@ from rashomon.harness.checkers.models.shared.wording import (
 )
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import did
-from rashomon.harness.history.operations import HistoryOperation, indexed, precedes, successes_of, unrejected
+from rashomon.harness.history.operations import HistoryOperation, calls_of, indexed, precedes, successes_of, unrejected
 from rashomon.harness.history.values import canonical, show
 
 _NO_ORDER = "A read returned a value that no order of the writes produces."
@@ -250,9 +250,7 @@ def _contains(result: object, part: object) -> bool:
 
 def _appended_twice(violation: Violation) -> Explanation | None:
     """Explain an append that was read at two positions: twice in one read, or after different prefixes in two reads."""
-    reads = [
-        operation for operation in violation.core if operation.f == "get" and isinstance(operation.result, str | list)
-    ]
+    reads = [operation for operation in calls_of(violation.core, "get") if isinstance(operation.result, str | list)]
     occurrences = [(read, *part) for read in reads for part in _all_parts(read, violation.known)]
     for (read, append, start), (other, other_append, other_start) in combinations(occurrences, 2):
         if append is other_append and not _are_equal(read.result[:start], other.result[:other_start]):
@@ -280,9 +278,7 @@ def _split_result(
     matches several writes.
     """
     writes = [
-        operation
-        for operation in history
-        if operation.f in ("append", "put") and type(operation.value) is type(read.result)
+        operation for operation in calls_of(history, "append", "put") if type(operation.value) is type(read.result)
     ]
     parts: list[tuple[HistoryOperation, int]] = []
     end = len(read.result or "")

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import State
-from rashomon.harness.checkers.models.register.model import OneValue, compare_and_set, problem_of_cas
+from rashomon.harness.checkers.models.register.model import OneValue, compare_and_set
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, describe_unexpected_value, is_boolean_or_null, show
+from rashomon.harness.history.values import canonical, is_boolean_or_null
 
 
 class KeyValue(OneValue):
@@ -30,6 +30,11 @@ class KeyValue(OneValue):
     }
     changes = ("put", "append", "cas", "delete")
     observations = ("get",)
+    takes_no_value = ("get", "delete")
+    value_types = OneValue.value_types | {
+        "append": (lambda value: isinstance(value, str | list | tuple), "an append takes a string or an array")
+    }
+    result_types = OneValue.result_types | {"delete": (is_boolean_or_null, "a delete returns true, false or null")}
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.kv.algorithms:KeyValueAlgorithms",
         explainer="rashomon.harness.checkers.models.kv.explain:KeyValueExplainer",
@@ -65,17 +70,6 @@ class KeyValue(OneValue):
     def pure(self, operation: HistoryOperation) -> bool:
         found_nothing = operation.f == "delete" and operation.result is False
         return operation.f == "get" or found_nothing or super().pure(operation)
-
-    def problem(self, operation: HistoryOperation) -> str | None:
-        if operation.f == "cas":
-            return problem_of_cas(operation)
-        if operation.f in ("get", "delete") and operation.value is not None:
-            return describe_unexpected_value(operation.f, operation.value)
-        if operation.f == "append" and not isinstance(operation.value, str | list | tuple):
-            return f"an append takes a string or an array, not {show(operation.value)}"
-        if operation.f == "delete" and not is_boolean_or_null(operation.result):
-            return f"a delete returns true, false or null, not {show(operation.result)}"
-        return super().problem(operation)
 
 
 def _appended(state: State, tail: State) -> State:

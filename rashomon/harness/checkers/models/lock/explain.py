@@ -29,6 +29,7 @@ from rashomon.harness.history.operations import (
     HistoryOperation,
     PairedOperations,
     begin_of,
+    calls_of,
     end_of,
     in_call_order,
     indexed,
@@ -140,9 +141,7 @@ def _wrong_token(violation: Violation) -> Explanation | None:
     """
     released = _released_holds(violation)
     known = indexed((*violation.core, *released))
-    with_tokens = [
-        operation for operation in known.values() if operation.f == "acquire" and is_number(operation.result)
-    ]
+    with_tokens = [operation for operation in calls_of(known.values(), "acquire") if is_number(operation.result)]
     explanations = (
         _compare_tokens(violation, early, late, released.get(early))
         for late, early in permutations(reversed(with_tokens), 2)

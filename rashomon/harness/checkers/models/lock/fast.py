@@ -34,13 +34,13 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import accumulate, pairwise
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, ModelAlgorithms
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, begin_of, end_of
 from rashomon.harness.history.values import canonical
 
 
@@ -152,11 +152,8 @@ class _Lock:
             elif holds and holds[-1].release is None:
                 holds[-1].release = operation
             else:
-                proof = (
-                    [operation]
-                    if not holds
-                    else self.successful_by_owner[owner][: self.successful_by_owner[owner].index(operation) + 1]
-                )
+                owned = self.successful_by_owner[owner]
+                proof = owned[: owned.index(operation) + 1]
                 raise Contradiction("released without holding", proof[-3:], is_minimal=True)
         return holds
 
@@ -224,13 +221,8 @@ class _Lock:
         return among the operation and its successors. Raises `Contradiction` if the interval of an operation is empty.
         """
         self._arrange(holds)
-        earliest: list[int] = []
-        for operation in self.sequence:
-            earliest.append(max(operation.began, earliest[-1] if earliest else -1))
-        latest: list[float] = []
-        for operation in reversed(self.sequence):
-            latest.append(min(end_of(operation), latest[-1] if latest else NEVER))
-        latest.reverse()
+        earliest = list(accumulate(map(begin_of, self.sequence), max))
+        latest = list(accumulate(map(end_of, reversed(self.sequence)), min))[::-1]
         for index, (since, until) in enumerate(zip(earliest, latest, strict=True)):
             if until < since:
                 raise self._two_holders(index, since, until)

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, is_boolean_or_null, show
+from rashomon.harness.history.values import canonical, is_boolean_or_null
 
 
 class _LockState(NamedTuple):
@@ -19,7 +20,11 @@ class _LockState(NamedTuple):
     """The greatest known fencing token."""
 
 
-class Lock(Model):
+def _is_acquire_result(result: Any) -> bool:
+    return result is None or (isinstance(result, bool | int | float) and result == result)
+
+
+class Lock(ModelWithSignatures):
     """A mutual-exclusion lock with increasing fencing tokens. The holder cannot acquire it a second time.
 
     A fencing token is a number, and must be greater than all earlier tokens. If an `acquire` and a `release` both name
@@ -44,6 +49,10 @@ class Lock(Model):
         "release": "the value may name the owner; returns true or null, or false if there was nothing to release",
     }
     changes = ("acquire", "release")
+    result_types = {
+        "acquire": (_is_acquire_result, "an acquire returns true, null, a number (the fencing token) or false"),
+        "release": (is_boolean_or_null, "a release returns true, null or false"),
+    }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.lock.fast:LockAlgorithms",
         explainer="rashomon.harness.checkers.models.lock.explain:LockExplainer",
@@ -88,13 +97,6 @@ class Lock(Model):
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.result is False
 
-    def problem(self, operation: HistoryOperation) -> str | None:
-        if operation.f == "release" and not is_boolean_or_null(operation.result):
-            return f"a release returns true, null or false, not {show(operation.result)}"
-        if operation.f == "acquire" and not _is_acquire_result(operation.result):
-            return f"an acquire returns true, null, a number (the fencing token) or false, not {show(operation.result)}"
-        return super().problem(operation)
-
 
 class ReentrantLock(Lock):
     """A lock that its holder may acquire again. It becomes free once it has been released as often as it was acquired.
@@ -138,7 +140,3 @@ class ReentrantLock(Lock):
 def holder_of(operation: HistoryOperation) -> Hashable:
     """Return the client on whose behalf a lock operation runs: the owner named in its value, or else its process."""
     return ("process", operation.process) if operation.value is None else canonical(operation.value)
-
-
-def _is_acquire_result(result: Any) -> bool:
-    return result is None or (isinstance(result, bool | int | float) and result == result)

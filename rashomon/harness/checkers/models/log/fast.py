@@ -21,7 +21,7 @@ from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
 from rashomon.harness.checkers.models.shared.monotonic import MonotonicSteps
 from rashomon.harness.checkers.models.shared.sequence_search import SequenceAlgorithms
-from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes, successes_of
 from rashomon.harness.history.values import canonical, show
 
 
@@ -52,7 +52,7 @@ class _Log:
                 if value in self.appends:
                     raise Undecided(f"the value {show(operation.value)} was appended more than once")
                 self.appends[value] = operation
-        self.reads = [operation for operation in operations if operation.f == "read" and operation.type == "ok"]
+        self.reads = successes_of(operations, "read")
         self.longest = max(self.reads, key=lambda read: len(read.result), default=None)
         self.lookalikes: list[int] = []
         """The indexes in the longest read of values that Python may confuse with other JSON values, since `1 == True`

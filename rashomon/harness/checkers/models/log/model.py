@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_array, is_integer_or_null
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, describe_unexpected_value, show
+from rashomon.harness.history.values import canonical
 
 
-class Log(Model):
+class Log(ModelWithSignatures):
     """An append-only log. Values are appended in a single order and are never removed.
 
     `append` adds its value at the end, and returns either null or the position of the value, counted from 0. `read`
@@ -24,6 +25,11 @@ class Log(Model):
     }
     changes = ("append",)
     observations = ("read",)
+    takes_no_value = ("read",)
+    result_types = {
+        "append": (is_integer_or_null, "an append returns a position (a whole number) or null"),
+        "read": (is_array, "a read of a log returns an array"),
+    }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.log.fast:LogAlgorithms",
         explainer="rashomon.harness.checkers.models.log.explain:LogExplainer",
@@ -48,13 +54,3 @@ class Log(Model):
 
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == "read"
-
-    def problem(self, operation: HistoryOperation) -> str | None:
-        f, result = operation.f, operation.result
-        if f == "append" and result is not None and (not isinstance(result, int) or isinstance(result, bool)):
-            return f"an append returns a position (a whole number) or null, not {show(result)}"
-        if f == "read" and operation.value is not None:
-            return describe_unexpected_value(f, operation.value)
-        if f == "read" and operation.type == "ok" and not isinstance(result, list | tuple):
-            return f"a read of a log returns an array, not {show(result)}"
-        return super().problem(operation)

@@ -4,13 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_boolean
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, describe_unexpected_value, show
+from rashomon.harness.history.values import canonical
 
 
-class Mailbox(Model):
+def _is_listing(result: object) -> bool:
+    return isinstance(result, list | tuple) and all(
+        isinstance(entry, list | tuple) and len(entry) == 2 and isinstance(entry[1], bool) for entry in result
+    )
+
+
+class Mailbox(ModelWithSignatures):
     """A mailbox that keeps messages in the order in which they were sent.
 
     `send` adds a message to the mailbox, unless it is already there. `list` returns an array of `[message, is marked]`
@@ -26,6 +33,11 @@ class Mailbox(Model):
     }
     changes = ("send",)
     observations = ("list",)
+    takes_no_value = ("list",)
+    result_types = {
+        "list": (_is_listing, "list returns an array of [message, whether it is marked]"),
+        "mark": (is_boolean, "mark returns true or false"),
+    }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.mailbox.fast:MailboxAlgorithms",
         explainer="rashomon.harness.checkers.models.mailbox.explain:MailboxExplainer",
@@ -51,19 +63,3 @@ class Mailbox(Model):
 
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f in ("list", "mark")
-
-    def problem(self, operation: HistoryOperation) -> str | None:
-        f, result = operation.f, operation.result
-        if f == "list" and operation.value is not None:
-            return describe_unexpected_value(f, operation.value)
-        if f == "list" and operation.type == "ok" and not _is_listing(result):
-            return f"list returns an array of [message, whether it is marked], not {show(result)}"
-        if f == "mark" and operation.type == "ok" and not isinstance(result, bool):
-            return f"mark returns true or false, not {show(result)}"
-        return super().problem(operation)
-
-
-def _is_listing(result: object) -> bool:
-    return isinstance(result, list | tuple) and all(
-        isinstance(entry, list | tuple) and len(entry) == 2 and isinstance(entry[1], bool) for entry in result
-    )

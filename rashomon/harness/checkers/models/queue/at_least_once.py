@@ -11,14 +11,14 @@ from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.checker import CheckerTraits, CheckOptions
 from rashomon.harness.checkers.guarantees import DELIVERED_ONCE, ORDER_KEPT
 from rashomon.harness.checkers.models.queue.drain import Drain
-from rashomon.harness.checkers.models.queue.single_pass import QueueChecker
-from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding, timeline
+from rashomon.harness.checkers.models.queue.single_pass import QueueChecker, describe_loss
+from rashomon.harness.checkers.models.shared.wording import format_finding, timeline
 from rashomon.harness.checkers.result import CheckResult, Omission
 from rashomon.harness.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events
 from rashomon.harness.checkers.single_pass.base import KeyHistory
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, precedes
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical
 from rashomon.harness.text import counted
 
 _MEASURED_GUARANTEES = {"dequeued twice": DELIVERED_ONCE, "out of order": ORDER_KEPT}
@@ -130,13 +130,8 @@ class AtLeastOnce(QueueChecker):
         takers = [*drain.possible_takers, *drain.doubtful_takers]
         self.count("lost", len(drain.missing) - len(takers))
         self.count("unaccounted", len(takers))
-        sentence = format_finding(
-            "An acknowledged value was lost from the queue.",
-            acknowledged(first),
-            action(last, "found the queue empty"),
-            f"No client dequeued {show(first.value)}, although the queue was drained after all faults were healed.",
-            f"In total, {len(drain.missing)} values are missing from this queue." if others else "",
-            f"Dequeues with an unknown outcome may have removed {len(takers)} of them." if takers else "",
+        sentence = describe_loss(
+            drain.missing, last, len(takers), ", although the queue was drained after all faults were healed"
         )
         self.add_finding(
             "lost element", sentence, history, [first, last, *others[: len(takers)], *takers], Omission.of(first, last)

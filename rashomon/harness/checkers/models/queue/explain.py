@@ -15,11 +15,7 @@ from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplai
 from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_value
-from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
-    Explanation,
-    Violation,
-    did_by,
-)
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
 from rashomon.harness.checkers.models.shared.wording import action, fact, format_finding, timeline
@@ -79,7 +75,7 @@ class QueueExplainer(ModelExplainer[QueueOrStack]):
     ) -> Sequence[HistoryOperation] | None:
         since, until = interval_of(named)
         near = [operation for operation in operations if operation.began < until and end_of(operation) > since]
-        return project(operations, self.model, set(values_of(near, self.model) or []))
+        return project(operations, self.model, set(values_of(near, self.model)))
 
 
 def _from_nowhere(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:

@@ -30,34 +30,32 @@ The patterns apply to histories without indeterminate operations, so the algorit
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Hashable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
 from rashomon.harness.checkers.models.shared.emptiness import first_empty_events, prove_never_empty, suffix_minima
-from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.checkers.models.shared.removals import ContainerHistory, InsertedValue
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 
 _VALUES_PER_BUDGET_CHECK = 1024
 
 
 @dataclass(slots=True, eq=False)
-class _QueuedValue:
-    """A value, with the operations that enqueued and dequeued it."""
+class _QueuedValue(InsertedValue):
+    """A value, with the interval in which it is certainly in the queue."""
 
-    enqueue: HistoryOperation
-    dequeue: HistoryOperation | None = None
     taker: HistoryOperation | None = None
-    """The operation that removed the value: `dequeue`, or else the indeterminate dequeue that is assumed to have done so."""
+    """The operation that removed the value: `take`, or else the indeterminate dequeue that is assumed to have done so."""
     inside_until: float = NEVER
     """The invocation of `taker`. The value is certainly in the queue until then."""
 
     @property
     def inside_from(self) -> float:
-        return NEVER if self.enqueue.ended is None else self.enqueue.ended
+        return NEVER if self.put.ended is None else self.put.ended
 
-    def take(self, taker: HistoryOperation) -> None:
+    def remove_by(self, taker: HistoryOperation) -> None:
         self.taker, self.inside_until = taker, taker.began
 
 
@@ -78,67 +76,30 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
     queue = _Queue(operations, budget)
     queue.check()
-    return _linearize(list(queue.values.values()), queue.empty_dequeues, budget)
+    return _linearize(queue.values, queue.empty_takes, budget)
 
 
-class _Queue:
+class _Queue(ContainerHistory[_QueuedValue]):
     """The history of one queue, grouped by value."""
 
     def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
-        self.operations = operations
-        self.budget = budget
-        self.values: dict[Hashable, _QueuedValue] = {}
-        self.empty_dequeues: list[HistoryOperation] = []
-        self.indeterminate_dequeues: list[HistoryOperation] = []
+        super().__init__(operations, "enqueue", _QueuedValue, budget)
         self.dequeued: list[_QueuedValue] = []
-        self.remaining: list[_QueuedValue] = []
-        """The values that no acknowledged dequeue returned, and that may still be in the queue at the end of the history."""
+        for value in self.values:
+            if value.take is not None:
+                value.remove_by(value.take)
+                self.dequeued.append(value)
 
     def check(self) -> None:
         """Raise `Contradiction` if the history is not linearizable, and `Undecided` if this algorithm cannot tell."""
-        self._collect_values()
         self.budget.check()
         self._check_order()
         self.budget.check()
         occupied = [(value.inside_from, value.inside_until, value) for value in self.budget.checking(self.dequeued)]
         self._check_empty_dequeues(occupied, is_certain=True)
-        left_over = self._assign_indeterminate_dequeues()
-        for value, indeterminate in zip(self.remaining, left_over, strict=False):
-            value.take(indeterminate)
-        occupied += [
-            (value.inside_from, value.inside_until, value) for value in self.values.values() if value.dequeue is None
-        ]
-        self._check_empty_dequeues(occupied, is_certain=not self.indeterminate_dequeues)
-
-    def _collect_values(self) -> None:
-        for operation in self.budget.checking(self.operations):
-            if operation.f == "enqueue":
-                name = canonical(operation.value)
-                if name in self.values:
-                    raise Undecided(f"the value {show(operation.value)} was enqueued more than once")
-                self.values[name] = _QueuedValue(operation)
-            elif operation.type == "info":
-                self.indeterminate_dequeues.append(operation)
-            elif operation.result is None:
-                self.empty_dequeues.append(operation)
-        for operation in self.operations:
-            if operation.f == "dequeue" and operation.type == "ok" and operation.result is not None:
-                self._dequeue(operation)
-        for name, value in list(self.values.items()):
-            if value.dequeue is not None:
-                self.dequeued.append(value)
-            elif value.enqueue.type == "info":
-                del self.values[name]
-
-    def _dequeue(self, dequeue: HistoryOperation) -> None:
-        value = self.values.get(canonical(dequeue.result))
-        if value is not None and value.dequeue is None and not precedes(dequeue, value.enqueue):
-            value.dequeue = dequeue
-            value.take(dequeue)
-            return
-        others = [] if value is None else [value.enqueue, value.dequeue]
-        proof = [*(operation for operation in others if operation is not None), dequeue]
-        raise Contradiction("a value was dequeued that was not in the queue", proof, is_minimal=True)
+        self._assign_indeterminate_dequeues()
+        occupied += [(value.inside_from, value.inside_until, value) for value in self.remaining]
+        self._check_empty_dequeues(occupied, is_certain=not self.indeterminate_takes)
 
     def _check_order(self) -> None:
         """Raise `Contradiction` if two values were dequeued in the wrong order.
@@ -146,61 +107,32 @@ class _Queue:
         It suffices to compare each value with one other: among the values certainly enqueued before it, the value
         dequeued last.
         """
-        by_call = sorted(self.dequeued, key=lambda value: value.enqueue.began)
+        by_call = sorted(self.dequeued, key=lambda value: value.put.began)
         by_return = sorted(self.dequeued, key=lambda value: value.inside_from)
         index, latest = 0, None
         for later in by_call:
-            while index < len(by_return) and by_return[index].inside_from < later.enqueue.began:
+            while index < len(by_return) and by_return[index].inside_from < later.put.began:
                 if latest is None or by_return[index].inside_until > latest.inside_until:
                     latest = by_return[index]
                 index += 1
-            if latest is not None and later.dequeue is not None and latest.inside_until > (later.dequeue.ended or 0):
-                proof = _operations(latest) | _operations(later)
+            if latest is not None and later.take is not None and latest.inside_until > (later.take.ended or 0):
+                proof = latest.operations() | later.operations()
                 raise Contradiction("two values were dequeued in the wrong order", proof, is_minimal=True)
 
-    def _assign_indeterminate_dequeues(self) -> list[HistoryOperation]:
-        """Assign an indeterminate dequeue to each value that must have left the queue although no dequeue returned it.
+    def _assign_indeterminate_dequeues(self) -> None:
+        """Let the indeterminate dequeues remove the remaining values, beginning with those that have a deadline."""
+        by_call = sorted(self.dequeued, key=lambda value: value.put.began)
+        calls = [value.put.began for value in by_call]
+        first_dequeued = suffix_minima([(end_of(value.take), value) for value in by_call])
 
-        Values that may still be in the queue are collected in `remaining`. Returns the indeterminate dequeues that are
-        left over. Raises `Contradiction` if too few were invoked in time.
-        """
-        by_call = sorted(self.dequeued, key=lambda value: value.enqueue.began)
-        calls = [value.enqueue.began for value in by_call]
-        first_dequeued = suffix_minima([(end_of(value.dequeue), value) for value in by_call])
-        first_empty = suffix_minima([(end_of(empty), empty) for empty in self.empty_dequeues])
-        empty_calls = [empty.began for empty in self.empty_dequeues]
-        due: list[tuple[float, int, _QueuedValue, _QueuedValue | HistoryOperation]] = []
-        for value in self.values.values():
-            if value.dequeue is not None:
-                continue
-            reasons: list[tuple[float, _QueuedValue | HistoryOperation]] = []
-            if (index := bisect_right(calls, value.inside_from)) < len(first_dequeued):
-                reasons.append(first_dequeued[index])
-            if (index := bisect_right(empty_calls, value.inside_from)) < len(first_empty):
-                reasons.append(first_empty[index])
-            if reasons:
-                deadline, reason = min(reasons, key=lambda entry: entry[0])
-                due.append((deadline, value.enqueue.began, value, reason))
-            else:
-                self.remaining.append(value)
-        due.sort(key=lambda entry: entry[:2])
-        for ordinal, (deadline, _, value, _) in enumerate(due):
-            if ordinal >= len(self.indeterminate_dequeues) or self.indeterminate_dequeues[ordinal].began > deadline:
-                raise self._never_dequeued(due[: ordinal + 1])
-            value.take(self.indeterminate_dequeues[ordinal])
-        return self.indeterminate_dequeues[len(due) :]
+        def first_dequeued_behind(value: _QueuedValue) -> _QueuedValue | None:
+            index = bisect_right(calls, value.inside_from)
+            return first_dequeued[index][1] if index < len(calls) else None
 
-    def _never_dequeued(
-        self, due: Sequence[tuple[float, int, _QueuedValue, _QueuedValue | HistoryOperation]]
-    ) -> Contradiction:
-        last_deadline = due[-1][0]
-        proof = {indeterminate for indeterminate in self.indeterminate_dequeues if indeterminate.began < last_deadline}
-        for _, _, value, reason in due:
-            proof |= {value.enqueue}
-            proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)
-        return Contradiction(
-            "a value should have been dequeued, but no dequeue can have removed it", proof, is_minimal=True
-        )
+        due = self.assign_indeterminate_takes(first_dequeued_behind)
+        others = [value for value in self.remaining if value not in due]
+        for value, indeterminate in zip([*due, *others], self.indeterminate_takes, strict=False):
+            value.remove_by(indeterminate)
 
     def _check_empty_dequeues(self, occupied: _Occupied, is_certain: bool) -> None:
         """Verify that the queue may have been empty during each dequeue that returned nothing.
@@ -208,20 +140,16 @@ class _Queue:
         `is_certain` says whether the intervals in `occupied` are independent of which values the indeterminate dequeues
         removed. A failure raises `Contradiction` if they are, and `Undecided` otherwise.
         """
-        points = first_empty_events(self.empty_dequeues, occupied)
-        for empty, point in zip(self.empty_dequeues, points, strict=True):
+        points = first_empty_events(self.empty_takes, occupied)
+        for empty, point in zip(self.empty_takes, points, strict=True):
             if end_of(empty) < point:
                 if not is_certain:
                     raise Undecided(
                         "whether the queue was empty depends on which values indeterminate dequeues removed"
                     )
                 cover = prove_never_empty(empty, sorted(occupied, key=lambda entry: entry[0]))
-                proof = {empty}.union(*map(_operations, cover))
+                proof = {empty}.union(*map(InsertedValue.operations, cover))
                 raise Contradiction("the queue was found empty while it held a value", proof, is_minimal=True)
-
-
-def _operations(value: _QueuedValue) -> set[HistoryOperation]:
-    return {value.enqueue} if value.dequeue is None else {value.enqueue, value.dequeue}
 
 
 def _linearize(
@@ -237,7 +165,7 @@ def _linearize(
     boundaries = sorted(set(points))
     groups: list[list[_QueuedValue]] = [[] for _ in range(len(boundaries) + 1)]
     for value in budget.checking(values):
-        groups[bisect_left(boundaries, max(value.enqueue.began, value.inside_until))].append(value)
+        groups[bisect_left(boundaries, max(value.put.began, value.inside_until))].append(value)
     entries: list[tuple[float, int, int, int, HistoryOperation]] = []
     """Tuples that sort into linearization order: (linearization point, group, rank, position in the queue, operation).
     The rank is 0 for an enqueue, 1 for a dequeue and 2 for an empty dequeue.
@@ -250,8 +178,8 @@ def _linearize(
         enqueued = max(enqueued, boundaries[ordinal - 1] if ordinal else -1)
         for value in budget.checking(_in_queue_order(group, budget)):
             index += 1
-            enqueued = max(enqueued, value.enqueue.began)
-            entries.append((enqueued, ordinal, 0, index, value.enqueue))
+            enqueued = max(enqueued, value.put.began)
+            entries.append((enqueued, ordinal, 0, index, value.put))
             if value.taker is not None:
                 dequeued = max(dequeued, value.inside_until, enqueued)
                 entries.append((dequeued, ordinal, 1, index, value.taker))
@@ -271,7 +199,7 @@ def _in_queue_order(values: Sequence[_QueuedValue], budget: Budget) -> list[_Que
     leaving = [value for value in values if value.inside_until < NEVER]
     by_enqueue_return = sorted(leaving, key=lambda value: value.inside_from, reverse=True)
     by_dequeue_return = sorted(leaving, key=lambda value: end_of(value.taker), reverse=True)
-    by_enqueue_call = sorted(leaving, key=lambda value: value.enqueue.began, reverse=True)
+    by_enqueue_call = sorted(leaving, key=lambda value: value.put.began, reverse=True)
     by_dequeue_call = sorted(leaving, key=lambda value: value.inside_until, reverse=True)
     budget.check()
     half_ready: set[_QueuedValue] = set()
@@ -295,12 +223,12 @@ def _in_queue_order(values: Sequence[_QueuedValue], budget: Budget) -> list[_Que
             by_dequeue_return.pop()
         first_dequeue_return = end_of(by_dequeue_return[-1].taker)
         first_return = min(by_enqueue_return[-1].inside_from, first_dequeue_return)
-        while by_enqueue_call and by_enqueue_call[-1].enqueue.began < first_return:
+        while by_enqueue_call and by_enqueue_call[-1].put.began < first_return:
             release(by_enqueue_call.pop())
         while by_dequeue_call and by_dequeue_call[-1].inside_until < first_dequeue_return:
             release(by_dequeue_call.pop())
         value = ready.pop()
         done.add(value)
         order.append(value)
-    staying = sorted((value for value in values if value.inside_until == NEVER), key=lambda value: value.enqueue.began)
+    staying = sorted((value for value in values if value.inside_until == NEVER), key=lambda value: value.put.began)
     return order + staying

@@ -8,13 +8,7 @@ from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.models.shared.emptiness import suffix_minima
-from rashomon.harness.checkers.models.shared.wording import (
-    acknowledged,
-    action,
-    fact,
-    format_finding,
-    timeline,
-)
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, format_finding, timeline
 from rashomon.harness.checkers.result import CheckResult, Omission
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.events import Event
@@ -137,14 +131,7 @@ class QueueChecker(SinglePassChecker):
         self.count("unaccounted", len(missing) - lost)
         if not lost:
             return
-        sentence = format_finding(
-            "An acknowledged value was lost from the queue.",
-            acknowledged(missed[0]),
-            action(last, "found the queue empty"),
-            f"No client dequeued {show(missed[0].value)}.",
-            f"In total, {len(missed)} values are missing from this queue." if len(missed) > 1 else "",
-            f"Dequeues with an unknown outcome may have removed {len(indeterminate)} of them." if indeterminate else "",
-        )
+        sentence = describe_loss(missed, last, len(indeterminate))
         # Earlier enqueues of equal values are part of the proof, because a dequeue of that value may belong to one of
         # them.
         shown = missed[: len(indeterminate) + 1]
@@ -181,6 +168,18 @@ class QueueChecker(SinglePassChecker):
                 proof = [enqueue, later_enqueue, earlier_dequeue, dequeue]
                 sentence = format_finding("A dequeue skipped a value that was enqueued earlier.", *timeline(proof))
                 self.add_finding("out of order", sentence, history, proof)
+
+
+def describe_loss(missing: Sequence[HistoryOperation], empty: HistoryOperation, takers: int, remark: str = "") -> str:
+    """Describe missing enqueues. `empty` found the queue empty, and `takers` dequeues have an unknown outcome."""
+    return format_finding(
+        "An acknowledged value was lost from the queue.",
+        acknowledged(missing[0]),
+        action(empty, "found the queue empty"),
+        f"No client dequeued {show(missing[0].value)}{remark}.",
+        f"In total, {len(missing)} values are missing from this queue." if len(missing) > 1 else "",
+        f"Dequeues with an unknown outcome may have removed {takers} of them." if takers else "",
+    )
 
 
 def _times(count: int) -> str:

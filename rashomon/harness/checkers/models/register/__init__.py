@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.models.register.model import OneValue, Register, compare_and_set, problem_of_cas
+from rashomon.harness.checkers.models.register.model import OneValue, Register, compare_and_set
 
-__all__ = ["OneValue", "Register", "compare_and_set", "problem_of_cas"]
+__all__ = ["OneValue", "Register", "compare_and_set"]

@@ -14,7 +14,7 @@ from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import State
 from rashomon.harness.checkers.models.register.fast import decide, linearize
 from rashomon.harness.checkers.models.register.model import Register
-from rashomon.harness.checkers.models.register.windows import WithInitialState, split_into_windows
+from rashomon.harness.checkers.models.register.windows import RegisterStartingAt, split_into_windows
 from rashomon.harness.checkers.models.shared.last_operations import search_last_operations
 from rashomon.harness.checkers.models.shared.stale_value import find_stale_value
 from rashomon.harness.history.functions import DELETE
@@ -64,7 +64,7 @@ def decide_windows(
         budget.check()
         if decide(window.operations, window.initial, budget).linearizable:
             continue
-        model = WithInitialState(Register(), window.initial)
+        model = RegisterStartingAt(window.initial)
         last_operations = search_last_operations(window.operations, model, budget, progress)
         result = search_both_ways(window.operations, model, budget, progress, last_operations)
         if not result.linearizable:

@@ -45,7 +45,7 @@ from itertools import pairwise
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
-from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, in_call_order
 from rashomon.harness.history.values import canonical, show
 
 
@@ -337,7 +337,7 @@ class RegisterHistory:
             if operation.ended is None:
                 cluster = self.cluster_by_value.get(written_value(operation))
                 pending += [] if cluster is None else self._evidence_for(cluster)
-        return sorted(kept, key=lambda operation: operation.began)
+        return in_call_order(kept)
 
 
 def observed_values(operation: HistoryOperation) -> list[Hashable]:

@@ -7,15 +7,23 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_array, is_boolean
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, describe_unexpected_value, json_value, show
+from rashomon.harness.history.values import canonical, json_value
 
 
-class OneValue(Model):
+def _is_pair(value: Any) -> bool:
+    return is_array(value) and len(value) == 2
+
+
+class OneValue(ModelWithSignatures):
     """The base class of models whose state is a single JSON value, which a `cas` may replace."""
+
+    value_types = {"cas": (_is_pair, "a cas takes the value [from, to]")}
+    result_types = {"cas": (is_boolean, "a cas returns true or false")}
 
     def __init__(self, initial: Any = None) -> None:
         """`initial` is the JSON value that a register or a key holds before the first write."""
@@ -48,6 +56,7 @@ class Register(OneValue):
     }
     changes = ("write", "cas", "delete")
     observations = ("read",)
+    takes_no_value = ("read", DELETE)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.register.algorithms:RegisterAlgorithms",
         explainer="rashomon.harness.checkers.models.register.explain:RegisterExplainer",
@@ -75,13 +84,6 @@ class Register(OneValue):
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == "read" or super().pure(operation)
 
-    def problem(self, operation: HistoryOperation) -> str | None:
-        if operation.f == "cas":
-            return problem_of_cas(operation)
-        if operation.f in ("read", DELETE):
-            return None if operation.value is None else describe_unexpected_value(operation.f, operation.value)
-        return None if operation.f == "write" else super().problem(operation)
-
     def with_deletes_as_writes(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
         """Return the operations with each delete replaced by a write of the initial value that has the same index."""
         return [
@@ -100,11 +102,3 @@ def compare_and_set(state: State, operation: HistoryOperation) -> Sequence[State
     if operation.result:
         return "the cas succeeded although the current value was not the expected one"
     return "the cas was rejected although the current value was the expected one"
-
-
-def problem_of_cas(operation: HistoryOperation) -> str | None:
-    if not isinstance(operation.value, list | tuple) or len(operation.value) != 2:
-        return f"a cas takes the value [from, to], not {show(operation.value)}"
-    if operation.type == "ok" and not isinstance(operation.result, bool):
-        return f"a cas returns true or false, not {show(operation.result)}"
-    return None

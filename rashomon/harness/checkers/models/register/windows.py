@@ -27,15 +27,12 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 
-from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.checkers.models.register.clusters import (
-    is_failed_cas,
-    is_writer,
-    observed_values,
-    written_value,
-)
-from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.register.clusters import is_failed_cas, is_writer, observed_values, written_value
+from rashomon.harness.checkers.models.register.model import Register
+from rashomon.harness.history.operations import NEVER, HistoryOperation, begin_of, end_of
 
 
 @dataclass
@@ -48,24 +45,12 @@ class Window:
     operations: list[HistoryOperation]
 
 
-class WithInitialState(Model):
-    """Wraps a model to give it a different initial state."""
+class RegisterStartingAt(Register):
+    """A register without deletes whose initial value is given in canonical form."""
 
-    name = "with initial state"
-    functions = {}
-
-    def __init__(self, model: Model, state: State) -> None:
-        self.model = model
-        self.state = state
-
-    def initial(self) -> State:
-        return self.state
-
-    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
-        return self.model.step(state, operation)
-
-    def pure(self, operation: HistoryOperation) -> bool:
-        return self.model.pure(operation)
+    def __init__(self, state: State) -> None:
+        super().__init__()
+        self._initial = state
 
 
 def split_into_windows(operations: Sequence[HistoryOperation], initial: Hashable) -> list[Window]:
@@ -89,7 +74,7 @@ def split_into_windows(operations: Sequence[HistoryOperation], initial: Hashable
             position_in_history = first if first < last else position_in_history
         windows[bisect_right(positions, position_in_history)].operations.append(operation)
     for window in windows:
-        window.operations.sort(key=lambda operation: operation.began)
+        window.operations.sort(key=begin_of)
     return [window for window in windows if window.operations]
 
 
@@ -152,10 +137,7 @@ class _TimesSeen:
         for value, entries in intervals.items():
             entries.sort()
             self.returns[value] = [returned for returned, _ in entries]
-            first_calls: list[int] = []
-            for _, began in reversed(entries):
-                first_calls.append(began if not first_calls else min(began, first_calls[-1]))
-            self.first_call_from[value] = first_calls[::-1]
+            self.first_call_from[value] = list(accumulate((began for _, began in reversed(entries)), min))[::-1]
 
     def interval(self, value: Hashable, since: int) -> tuple[float, float]:
         """Return the interval in which operations that returned after `since` saw the value.

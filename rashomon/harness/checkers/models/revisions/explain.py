@@ -48,13 +48,13 @@ class RevisionsExplainer(ModelExplainer[Revisions]):
     def explain(self, violation: Violation) -> Explanation:
         """Explain a violation of a store with revisions."""
         return (
-            _too_low(violation)
-            or _missing_revision(violation)
+            _too_low(violation, self.model)
+            or _missing_revision(violation, self.model)
             or _given_twice(violation)
             or _went_back(violation)
             or _unwritten_value(violation)
             or _disagreement(violation)
-            or _too_few_changes(violation)
+            or _too_few_changes(violation, self.model)
             or _no_order(violation)
         )
 
@@ -73,10 +73,10 @@ class RevisionsExplainer(ModelExplainer[Revisions]):
         return Revisions(self.model.first_revision, gaps=True)
 
 
-def _too_low(violation: Violation) -> Explanation | None:
+def _too_low(violation: Violation, model: Revisions) -> Explanation | None:
     """Explain a revision that is too low for the revision that the store had at the start of the history."""
-    model, operation = violation.model, violation.last
-    if not isinstance(model, Revisions) or revision_of(operation) >= model.first_revision + is_change(operation):
+    operation = violation.last
+    if revision_of(operation) >= model.first_revision + is_change(operation):
         return None
     sentence = format_finding(
         "The store returned a revision that was too low, given its initial revision.",
@@ -86,10 +86,10 @@ def _too_low(violation: Violation) -> Explanation | None:
     return Explanation("revision went back", sentence)
 
 
-def _missing_revision(violation: Violation) -> Explanation | None:
+def _missing_revision(violation: Violation, model: Revisions) -> Explanation | None:
     """Explain a revision that is higher than the number of possible earlier changes allows."""
-    model, operation = violation.model, violation.last
-    if not isinstance(model, Revisions) or model.gaps or len(violation.core) > 1:
+    operation = violation.last
+    if model.gaps or len(violation.core) > 1:
         return None
     created = _created_revisions(violation)
     before = sum(model.first_revision < revision <= revision_of(operation) for revision in created)
@@ -236,10 +236,9 @@ def _anomaly(violation: Violation, key: str, first: HistoryOperation, second: Hi
     return "lost write" if final_reads is None or are_enough(others, final_reads) else "stale read"
 
 
-def _too_few_changes(violation: Violation) -> Explanation | None:
+def _too_few_changes(violation: Violation, model: Revisions) -> Explanation | None:
     """Explain revisions that are missing, where no single operation is a contradiction on its own."""
-    model = violation.model
-    if not isinstance(model, Revisions) or model.gaps:
+    if model.gaps:
         return None
     created = _created_revisions(violation)
     last = max(map(revision_of, violation.core))

@@ -7,6 +7,7 @@ from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.shared.signatures import is_array, is_integer
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
@@ -290,12 +291,12 @@ def _consistent(lowest: int, highest: float, distance: int, changes: list[_Chang
     return _Store(lowest, distance, tuple(changes))
 
 
-def _is_number(value: object) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool) and value >= 0
+def _is_number(value: Any) -> bool:
+    return is_integer(value) and value >= 0
 
 
 def _is_transaction(value: Any) -> bool:
-    if not isinstance(value, list | tuple) or len(value) < 2 or not _is_number(value[0]):
+    if not is_array(value) or len(value) < 2 or not _is_number(value[0]):
         return False
     return (len(value) == 3 and value[1] == "put" and value[2] is not None) or (
         len(value) == 2 and value[1] == "delete"
@@ -314,7 +315,7 @@ _RESULTS = {
 def _is_result(f: str, result: Any) -> bool:
     if f == "put":
         return _is_number(result)
-    if not isinstance(result, list | tuple) or not result or not _is_number(result[-1]):
+    if not is_array(result) or not result or not _is_number(result[-1]):
         return False
     if f == "get":
         return len(result) == 3 and _is_number(result[1])
@@ -326,4 +327,4 @@ def _is_result(f: str, result: Any) -> bool:
 
 
 def _is_entry(entry: Any) -> bool:
-    return isinstance(entry, list | tuple) and len(entry) == 2 and _is_number(entry[1])
+    return is_array(entry) and len(entry) == 2 and _is_number(entry[1])

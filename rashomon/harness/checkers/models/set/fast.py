@@ -24,7 +24,7 @@ from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, calls_of, end_of, in_call_order
 from rashomon.harness.history.values import canonical, show
 
 
@@ -111,9 +111,7 @@ class _GrowingSet:
                 earliest, last_called = read.began, read
             for early in (read, *unseen_by_return[-1:]):
                 if end_of(early) < earliest and last_called is not None:
-                    proof = self._with_adds(
-                        [operation for operation in (early, last_called) if operation.f == "read"] or [read]
-                    )
+                    proof = self._with_adds(calls_of((early, last_called), "read") or [read])
                     raise Contradiction("an earlier operation saw more", {*proof, early}, is_minimal=True)
             seen, previous = elements, read
 
@@ -124,15 +122,15 @@ class _GrowingSet:
         order: list[HistoryOperation] = []
         seen: frozenset[Hashable] = frozenset()
         for elements, read in self.reads:
-            order += sorted((self.adds[element] for element in elements - seen), key=lambda add: add.began)
+            order += in_call_order(self.adds[element] for element in elements - seen)
             order.append(read)
             seen = elements
         rest = (add for element, add in self.adds.items() if element not in seen and add.ended is not None)
-        return [*order, *sorted(rest, key=lambda add: add.began)]
+        return [*order, *in_call_order(rest)]
 
     def _with_adds(self, reads: list[HistoryOperation]) -> list[HistoryOperation]:
         """Return the reads together with the adds of all elements that they returned."""
         proof = set(reads)
         for read in reads:
             proof |= {add for value in read.result if (add := self.adds.get(canonical(value))) is not None}
-        return sorted(proof, key=lambda operation: operation.began)
+        return in_call_order(proof)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_array, is_boolean
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, describe_unexpected_value, is_boolean_or_null, show
+from rashomon.harness.history.values import canonical, is_boolean_or_null
 
 
-class Set(Model):
+class Set(ModelWithSignatures):
     """A set of JSON values that is initially empty.
 
     `add` and `remove` return either null, or whether they changed the set. `contains` returns whether its value is in
@@ -26,6 +27,13 @@ class Set(Model):
     }
     changes = ("add", "remove")
     observations = ("contains", "read")
+    takes_no_value = ("read",)
+    result_types = {
+        "add": (is_boolean_or_null, "add returns true, false or null"),
+        "remove": (is_boolean_or_null, "remove returns true, false or null"),
+        "contains": (is_boolean, "contains returns true or false"),
+        "read": (is_array, "a read of a set returns an array"),
+    }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.set.algorithms:SetAlgorithms",
         explainer="rashomon.harness.checkers.models.set.explain:SetExplainer",
@@ -60,16 +68,3 @@ class Set(Model):
 
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f in ("contains", "read") or operation.result is False
-
-    def problem(self, operation: HistoryOperation) -> str | None:
-        f, result = operation.f, operation.result
-        if f in ("add", "remove") and not is_boolean_or_null(result):
-            return f"{f} returns true, false or null, not {show(result)}"
-        if f == "read" and operation.value is not None:
-            return describe_unexpected_value(f, operation.value)
-        if operation.type == "ok":
-            if f == "contains" and not isinstance(result, bool):
-                return f"contains returns true or false, not {show(result)}"
-            if f == "read" and not isinstance(result, list | tuple):
-                return f"a read of a set returns an array, not {show(result)}"
-        return super().problem(operation)

@@ -20,11 +20,19 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel, operations_by_key
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures
 from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, Finding
 from rashomon.harness.checkers.text.describe import who
 from rashomon.harness.history.formats.text import SECOND
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations, in_call_order, successes_of
+from rashomon.harness.history.operations import (
+    FINAL,
+    HistoryOperation,
+    PairedOperations,
+    calls_of,
+    in_call_order,
+    successes_of,
+)
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import list_names
 
@@ -100,7 +108,7 @@ def _find_final_reads(
     operations: Sequence[HistoryOperation], f: str, record: PairedOperations, are_marked: bool
 ) -> FinalReads:
     if are_marked:
-        attempts, were_quiet = [read for read in operations if read.is_final and read.f == f], True
+        attempts, were_quiet = [read for read in calls_of(operations, f) if read.is_final], True
     else:
         attempts, were_quiet = _unmarked_final_reads(operations, f, record.has_times)
     successes = successes_of(attempts)
@@ -135,7 +143,7 @@ def _unmarked_final_reads(
     updates = [operation for operation in operations if operation.f != f]
     position = max((update.ended or update.began for update in updates), default=-1)
     time = max((update.return_ns or update.call_ns for update in updates), default=0)
-    reads = [operation for operation in operations if operation.f == f and operation.began > position]
+    reads = [operation for operation in calls_of(operations, f) if operation.began > position]
     last_reads = {node_of(read): read for read in reads}
     if late := [read for read in reads if has_times and read.call_ns >= time + QUIET_SECONDS * SECOND]:
         return late, True
@@ -177,7 +185,7 @@ class KeyAssessment:
     """Why some reads could not be checked, or "" if all were checked."""
 
 
-class EventualModel(RuleModel):
+class EventualModel(RuleModel, ModelWithSignatures):
     """The base class of models whose reads may be stale, except for the final reads."""
 
     def pure(self, operation: HistoryOperation) -> bool:

@@ -16,7 +16,8 @@ small, indeterminate operations and operations that are pending at the cut may t
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
+from dataclasses import dataclass
 
 from msgspec.structs import replace
 
@@ -99,18 +100,18 @@ def _from_any_state(operations: Sequence[HistoryOperation], model: Model) -> Mod
         for value in list(states):
             if isinstance(value, str | tuple):
                 states.update(value[:length] for length in range(isinstance(value, tuple), len(value)))
-    return _FromAnyState(model, states) if len(states) <= _MAX_STATES else None
+    return _FromAnyState(model, list(states)) if len(states) <= _MAX_STATES else None
 
 
+@dataclass
 class _FromAnyState(Model):
     """Wraps a model whose initial state is unknown. The artificial operation `begin` leads to every candidate state."""
 
     name = "from any state"
     functions = {}
 
-    def __init__(self, model: Model, states: Collection[State]) -> None:
-        self.model = model
-        self.states = list(states)
+    model: Model
+    states: list[State]
 
     def initial(self) -> State:
         return _BEGIN

@@ -26,7 +26,7 @@ from heapq import heappop, heappush
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, begin_of, end_of
 
 _STEPS_PER_BUDGET_CHECK = 4096
 _MAX_STEPS_IN_PROOF = 6
@@ -86,7 +86,7 @@ class MonotonicSteps:
             ends[step] = _first_to_return(_first_to_return(ends[step + 1], self._seen_done.get(step)), placed.get(step))
         begin: HistoryOperation | None = None
         """The operation whose invocation begins the window of the current step."""
-        waiting = sorted(self.unplaced, key=lambda operation: operation.began, reverse=True)
+        waiting = sorted(self.unplaced, key=begin_of, reverse=True)
         called: list[tuple[float, int, HistoryOperation]] = []
         for step in range(1, last + 1):
             if step % _STEPS_PER_BUDGET_CHECK == 0:

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from bisect import bisect
 from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms, search_both_ways
@@ -44,6 +45,7 @@ def search_sequence(operations: Sequence[HistoryOperation], model: Model, budget
         yield result if result is None or result.linearizable else SearchResult(False)
 
 
+@dataclass
 class _BeginningWith(Model):
     """Restricts a model to states that agree with the prefix `seen`, and sorts the values after it to merge equivalent
     states.
@@ -51,27 +53,24 @@ class _BeginningWith(Model):
     The model's states must be tuples that grow by at most one value per step.
     """
 
-    def __init__(self, model: Model, seen: tuple[Hashable, ...]) -> None:
-        self._model = model
-        self._seen = seen
+    model: Model
+    seen: tuple[Hashable, ...]
 
     def initial(self) -> State:
-        return self._model.initial()
+        return self.model.initial()
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
-        states = self._model.step(state, operation)
+        states = self.model.step(state, operation)
         if isinstance(states, str):
             return states
-        (after,), length = states, len(self._seen)
+        (after,), length = states, len(self.seen)
         assert isinstance(after, tuple) and isinstance(state, tuple)
         if len(after) == len(state):
             return states
         if len(after) <= length:
-            return (
-                states if after[-1] == self._seen[len(after) - 1] else "a read has a different value at this position"
-            )
+            return states if after[-1] == self.seen[len(after) - 1] else "a read has a different value at this position"
         index = bisect(after, repr(after[-1]), length, len(after) - 1, key=repr)
         return [(*after[:index], after[-1], *after[index:-1])]
 
     def pure(self, operation: HistoryOperation) -> bool:
-        return self._model.pure(operation)
+        return self.model.pure(operation)

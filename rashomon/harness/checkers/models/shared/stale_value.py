@@ -20,11 +20,11 @@ from typing import NamedTuple
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.model import State
-from rashomon.harness.history.functions import DELETE, READS, WRITES
+from rashomon.harness.checkers.written_values import NO_VALUE, canonical_seen
+from rashomon.harness.history.functions import DELETE, WRITES
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
-_NOTHING = object()
 _MAX_LENGTHS = 20
 """The scan is skipped if the appended values have more distinct lengths than this, because each length is tried as a
 suffix of each value that was read.
@@ -51,13 +51,15 @@ def find_stale_value(operations: Sequence[HistoryOperation], initial: State, bud
     """Like `last`, but considering only values other than `last.value`."""
     proof: list[HistoryOperation] = []
     for operation in budget.checking(operations):
-        value = next(_values_seen(operation), _NOTHING)
-        if value is _NOTHING or (proof and end_of(operation) > end_of(proof[-1])):
+        value = canonical_seen(operation)
+        if value is NO_VALUE or (proof and end_of(operation) > end_of(proof[-1])):
             continue
         while end_of(returned[index]) < operation.began:
             earlier = returned[index]
             index += 1
-            for shown in (*_values_seen(earlier), *_values_written(earlier, initial)):
+            for shown in (canonical_seen(earlier), *_values_written(earlier, initial)):
+                if shown is NO_VALUE:
+                    continue
                 if shown == last.value:
                     last = max(last, _Observation(earlier, shown), key=_Observation.call)
                 elif earlier.began > last.call():
@@ -81,13 +83,6 @@ class _Observation(NamedTuple):
 
     def call(self) -> int:
         return -1 if self.operation is None else self.operation.began
-
-
-def _values_seen(operation: HistoryOperation) -> Iterator[Hashable]:
-    if operation.type == "ok" and operation.f in READS:
-        yield canonical(operation.result)
-    elif operation.type == "ok" and operation.f == "cas" and operation.result:
-        yield canonical(operation.value[0])
 
 
 def _values_written(operation: HistoryOperation, initial: State) -> Iterator[Hashable]:
@@ -137,11 +132,9 @@ class _Writes:
         elif isinstance(value, tuple):
             tails = [value[len(value) - length + 1 :] for length in self.lengths if length <= len(value)]
             candidates += [(True, (value[0], *tail)) for tail in tails]
-        last: float | None = None
-        for written in candidates:
-            calls = self._calls.get(written)
-            index = bisect_left(calls, before) if calls else 0
-            if index:
-                returned = self._returns[written][index - 1]
-                last = returned if last is None else max(last, returned)
-        return last
+        returns = [
+            self._returns[written][index - 1]
+            for written in candidates
+            if (index := bisect_left(self._calls.get(written, ()), before))
+        ]
+        return max(returns, default=None)

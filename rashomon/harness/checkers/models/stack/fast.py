@@ -29,26 +29,16 @@ assigned the earliest indeterminate pop.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Hashable, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
-from rashomon.harness.checkers.models.shared.emptiness import first_empty_events, prove_never_empty, suffix_minima
+from rashomon.harness.checkers.models.shared.emptiness import first_empty_events, prove_never_empty
+from rashomon.harness.checkers.models.shared.removals import ContainerHistory, InsertedValue
 from rashomon.harness.checkers.models.stack.nesting import EMPTY, Lifetime, LinearizationPoint, nest
 from rashomon.harness.history.operations import HistoryOperation, end_of
-from rashomon.harness.history.values import canonical, show
 
 _MAX_VALUES_TO_MINIMIZE = 300  # a proof with more values is not minimized
-
-
-@dataclass(slots=True, eq=False)
-class _StackedValue:
-    """A value, with the operations that pushed and popped it."""
-
-    push: HistoryOperation
-    pop: HistoryOperation | None = None
-    """The pop that removed the value, if any. This may be an indeterminate pop that is only assumed to have removed it."""
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
@@ -60,12 +50,12 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     try:
         return stack.linearize(stack.values)
     except Contradiction:
-        if not stack.indeterminate_pops or not stack.remaining:
+        if not stack.indeterminate_takes or not stack.remaining:
             raise
     assigned = stack.assign_indeterminate_pops()
     # No assignment removes the remaining values earlier than this one. If it fails, every assignment fails.
     stack.linearize(
-        [value if value.pop else _StackedValue(value.push, stack.indeterminate_pops[0]) for value in stack.values]
+        [value if value.take else InsertedValue(value.put, stack.indeterminate_takes[0]) for value in stack.values]
     )
     try:
         return stack.linearize(assigned)
@@ -73,32 +63,14 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
         raise Undecided(f"the verdict depends on which values indeterminate pops removed: {contradiction}") from None
 
 
-class _Stack:
+class _Stack(ContainerHistory[InsertedValue]):
     """The history of one stack, grouped by value."""
 
     def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
-        self.budget = budget
-        self.empty_pops: list[HistoryOperation] = []
-        self.indeterminate_pops: list[HistoryOperation] = []
+        super().__init__(operations, "push", InsertedValue, budget)
         self.end = 1 + max((max(operation.began, operation.ended or 0) for operation in operations), default=0)
-        values: dict[Hashable, _StackedValue] = {}
-        for operation in budget.checking(operations):
-            if operation.f == "push":
-                name = canonical(operation.value)
-                if name in values:
-                    raise Undecided(f"the value {show(operation.value)} was pushed more than once")
-                values[name] = _StackedValue(operation)
-            elif operation.type == "info":
-                self.indeterminate_pops.append(operation)
-            elif operation.result is None:
-                self.empty_pops.append(operation)
-        for operation in operations:
-            if operation.f == "pop" and operation.type == "ok" and operation.result is not None:
-                _pop(values.get(canonical(operation.result)), operation)
-        self.values = [value for value in values.values() if value.push.ended is not None or value.pop is not None]
-        self.remaining = [value for value in self.values if value.pop is None]
 
-    def linearize(self, values: Sequence[_StackedValue]) -> list[HistoryOperation]:
+    def linearize(self, values: Sequence[InsertedValue]) -> list[HistoryOperation]:
         """Return a linearization, assuming that values without a pop stay on the stack. Raises `Contradiction` if there
         is none.
         """
@@ -108,21 +80,21 @@ class _Stack:
         if stuck:
             raise self._not_nested(values, lifetimes, stuck)
         for value, lifetime in zip(self.budget.checking(values), lifetimes, strict=True):
-            points.append((lifetime.push, value.push))
-            if value.pop is not None:
-                points.append((lifetime.pop, value.pop))
+            points.append((lifetime.push, value.put))
+            if value.take is not None:
+                points.append((lifetime.pop, value.take))
         points.sort(key=lambda entry: entry[0])
         return [operation for _, operation in points]
 
-    def _lifetime(self, value: _StackedValue) -> Lifetime:
-        pop_call = self.end if value.pop is None else value.pop.began
-        return Lifetime(value.push.began, end_of(value.push), pop_call, end_of(value.pop))
+    def _lifetime(self, value: InsertedValue) -> Lifetime:
+        pop_call = self.end if value.take is None else value.take.began
+        return Lifetime(value.put.began, end_of(value.put), pop_call, end_of(value.take))
 
     def _points_of_empty_pops(
-        self, values: Sequence[_StackedValue], lifetimes: Sequence[Lifetime]
+        self, values: Sequence[InsertedValue], lifetimes: Sequence[Lifetime]
     ) -> list[tuple[LinearizationPoint, HistoryOperation]]:
         """Return a linearization point for each empty pop: the first time at which no value is certainly on the stack."""
-        if not self.empty_pops:
+        if not self.empty_takes:
             return []
         occupied = [
             (lifetime.push_return, lifetime.pop_call, value)
@@ -130,80 +102,51 @@ class _Stack:
             if lifetime.push_return < lifetime.pop_call
         ]
         points: list[tuple[LinearizationPoint, HistoryOperation]] = []
-        events = first_empty_events(self.empty_pops, occupied)
-        for ordinal, (empty, event) in enumerate(zip(self.empty_pops, events, strict=True)):
+        events = first_empty_events(self.empty_takes, occupied)
+        for ordinal, (empty, event) in enumerate(zip(self.empty_takes, events, strict=True)):
             if event > end_of(empty):
                 raise self._never_empty(empty, prove_never_empty(empty, occupied))
             points.append(((int(event) + 1, EMPTY, ordinal), empty))
         return points
 
-    def assign_indeterminate_pops(self) -> list[_StackedValue]:
+    def assign_indeterminate_pops(self) -> list[InsertedValue]:
         """Return all values, with an indeterminate pop assigned to each value that must have left the stack although no
         pop returned it.
 
         Raises `Contradiction` if too few indeterminate pops were invoked in time.
         """
-        popped = [value for value in self.values if value.pop is not None]
-        first_empty = suffix_minima([(end_of(empty), empty) for empty in self.empty_pops])
-        empty_calls = [empty.began for empty in self.empty_pops]
-        due: list[tuple[float, _StackedValue, _StackedValue | HistoryOperation]] = []
-        below = _first_popped_below(popped, self.remaining)
-        for value in self.remaining:
-            reasons: list[tuple[float, _StackedValue | HistoryOperation]] = []
-            if value in below:
-                reasons.append((end_of(below[value].pop), below[value]))
-            index = bisect_right(empty_calls, value.push.ended or 0)
-            if index < len(first_empty):
-                reasons.append(first_empty[index])
-            if reasons:
-                deadline, reason = min(reasons, key=lambda entry: entry[0])
-                due.append((deadline, value, reason))
-        due.sort(key=lambda entry: (entry[0], entry[1].push.began))
-        assigned: dict[_StackedValue, _StackedValue] = {}
-        for ordinal, (deadline, value, _) in enumerate(due):
-            if ordinal >= len(self.indeterminate_pops) or self.indeterminate_pops[ordinal].began > deadline:
-                raise self._never_popped(due[: ordinal + 1])
-            assigned[value] = _StackedValue(value.push, self.indeterminate_pops[ordinal])
-        return [assigned.get(value, value) for value in self.values]
+        popped = [value for value in self.values if value.take is not None]
+        assigned = self.assign_indeterminate_takes(_first_popped_below(popped, self.remaining).get)
+        return [InsertedValue(value.put, assigned[value]) if value in assigned else value for value in self.values]
 
-    def _never_popped(
-        self, due: Sequence[tuple[float, _StackedValue, _StackedValue | HistoryOperation]]
-    ) -> Contradiction:
-        last_deadline = due[-1][0]
-        proof = {indeterminate for indeterminate in self.indeterminate_pops if indeterminate.began < last_deadline}
-        for _, value, reason in due:
-            proof |= {value.push}
-            proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)
-        return Contradiction("a value should have been popped, but no pop can have removed it", proof, is_minimal=True)
-
-    def _never_empty(self, empty: HistoryOperation, cover: Sequence[_StackedValue]) -> Contradiction:
-        indeterminate = set() if len(cover) == 1 and cover[0].pop is None else self._indeterminate_pops_of(cover)
-        proof = {empty}.union(*map(_operations, cover)) | indeterminate
+    def _never_empty(self, empty: HistoryOperation, cover: Sequence[InsertedValue]) -> Contradiction:
+        indeterminate = set() if len(cover) == 1 and cover[0].take is None else self._indeterminate_pops_of(cover)
+        proof = {empty}.union(*map(InsertedValue.operations, cover)) | indeterminate
         return Contradiction("the stack was found empty while it held a value", proof, is_minimal=True)
 
-    def _indeterminate_pops_of(self, values: Sequence[_StackedValue]) -> set[HistoryOperation]:
+    def _indeterminate_pops_of(self, values: Sequence[InsertedValue]) -> set[HistoryOperation]:
         """Return all indeterminate pops if any of these values may have been removed by one, and otherwise an empty set."""
-        indeterminate = set(self.indeterminate_pops)
-        return indeterminate if any(value.pop is None or value.pop in indeterminate for value in values) else set()
+        indeterminate = set(self.indeterminate_takes)
+        return indeterminate if any(value.take is None or value.take in indeterminate for value in values) else set()
 
     def _not_nested(
-        self, values: Sequence[_StackedValue], lifetimes: Sequence[Lifetime], stuck: Sequence[Lifetime]
+        self, values: Sequence[InsertedValue], lifetimes: Sequence[Lifetime], stuck: Sequence[Lifetime]
     ) -> Contradiction:
         """Build the proof that the `stuck` lifetimes cannot be nested. Uses two values if possible, and otherwise a
         minimal subset.
         """
         value_by_lifetime = dict(zip(lifetimes, values, strict=True))
         crossing = [value_by_lifetime[lifetime] for lifetime in stuck]
-        popped = [value for value in crossing if value.pop is not None and value.pop.ended is not None]
-        below = _first_popped_below(popped, [value for value in crossing if value.pop not in self.indeterminate_pops])
+        popped = [value for value in crossing if value.take is not None and value.take.ended is not None]
+        below = _first_popped_below(popped, [value for value in crossing if value.take not in self.indeterminate_takes])
         for value, lower in below.items():
-            if value.pop is None or end_of(lower.pop) < value.pop.began:
-                indeterminate = self._indeterminate_pops_of([value]) if value.pop is None else set()
-                proof = _operations(value) | _operations(lower) | indeterminate
+            if value.take is None or end_of(lower.take) < value.take.began:
+                indeterminate = self._indeterminate_pops_of([value]) if value.take is None else set()
+                proof = value.operations() | lower.operations() | indeterminate
                 return Contradiction("a value was popped from below another one", proof, is_minimal=True)
         if len(stuck) <= _MAX_VALUES_TO_MINIMIZE:
             crossing = [value_by_lifetime[lifetime] for lifetime in self._minimized(stuck)]
-        proof = set().union(*map(_operations, crossing)) | self._indeterminate_pops_of(crossing)
+        proof = set().union(*map(InsertedValue.operations, crossing)) | self._indeterminate_pops_of(crossing)
         return Contradiction("values that don't nest", proof, is_minimal=True)
 
     def _minimized(self, stuck: Sequence[Lifetime]) -> list[Lifetime]:
@@ -216,42 +159,33 @@ class _Stack:
         return kept
 
 
-def _pop(value: _StackedValue | None, pop: HistoryOperation) -> None:
-    if value is not None and value.pop is None and end_of(pop) > value.push.began:
-        value.pop = pop
-        return
-    others = [] if value is None else [value.push, value.pop]
-    proof = [*(operation for operation in others if operation is not None), pop]
-    raise Contradiction("a value was popped that was not on the stack", proof, is_minimal=True)
-
-
 def _first_popped_below(
-    popped: Sequence[_StackedValue], values: Sequence[_StackedValue]
-) -> dict[_StackedValue, _StackedValue]:
+    popped: Sequence[InsertedValue], values: Sequence[InsertedValue]
+) -> dict[InsertedValue, InsertedValue]:
     """Map each value that certainly lies above some popped value to the lower value whose pop returned first."""
-    by_push = sorted((value for value in popped if value.push.ended is not None), key=lambda value: end_of(value.push))
-    calls = sorted(value.pop.began for value in by_push if value.pop is not None)
-    first_popped: list[_StackedValue | None] = [None] * (len(calls) + 1)
+    by_push = sorted((value for value in popped if value.put.ended is not None), key=lambda value: end_of(value.put))
+    calls = sorted(value.take.began for value in by_push if value.take is not None)
+    first_popped: list[InsertedValue | None] = [None] * (len(calls) + 1)
     """A Fenwick tree, indexed by the invocations of the pops from latest to earliest. Each node holds the value whose
     pop returned first.
     """
-    below: dict[_StackedValue, _StackedValue] = {}
+    below: dict[InsertedValue, InsertedValue] = {}
     done = 0
-    for value in sorted(values, key=lambda value: value.push.began):
-        while done < len(by_push) and end_of(by_push[done].push) < value.push.began:
+    for value in sorted(values, key=lambda value: value.put.began):
+        while done < len(by_push) and end_of(by_push[done].put) < value.put.began:
             lower = by_push[done]
-            assert lower.pop is not None
-            index = len(calls) - bisect_left(calls, lower.pop.began)
+            assert lower.take is not None
+            index = len(calls) - bisect_left(calls, lower.take.began)
             while index <= len(calls):
                 other = first_popped[index]
-                if other is None or end_of(lower.pop) < end_of(other.pop):
+                if other is None or end_of(lower.take) < end_of(other.take):
                     first_popped[index] = lower
                 index += index & -index
             done += 1
-        index = len(calls) - bisect_right(calls, end_of(value.push))
+        index = len(calls) - bisect_right(calls, end_of(value.put))
         while index > 0:
             first = first_popped[index]
-            if first is not None and (value not in below or end_of(first.pop) < end_of(below[value].pop)):
+            if first is not None and (value not in below or end_of(first.take) < end_of(below[value].take)):
                 below[value] = first
             index -= index & -index
     return below
@@ -259,7 +193,3 @@ def _first_popped_below(
 
 def _copy(lifetime: Lifetime) -> Lifetime:
     return Lifetime(lifetime.push_call, lifetime.push_return, lifetime.pop_call, lifetime.pop_return)
-
-
-def _operations(value: _StackedValue) -> set[HistoryOperation]:
-    return {value.push} if value.pop is None else {value.push, value.pop}

@@ -19,21 +19,17 @@ from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, ModelAlgorithms
 from rashomon.harness.checkers.linearizable.decision import Contradiction
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, begin_of, calls_of, end_of, successes_of, unrejected
 from rashomon.harness.history.values import canonical
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Return a linearization of the operations. May raise `Contradiction` or `Stopped`."""
     budget.check()
-    found_nothing = [
-        operation
-        for operation in operations
-        if operation.type == "ok" and operation.f == "read" and operation.result is None
-    ]
+    found_nothing = [operation for operation in successes_of(operations, "read") if operation.result is None]
     found_value = [operation for operation in operations if operation.type == "ok" and _found_value(operation)]
-    writes = [operation for operation in operations if operation.f == "write" and operation.result is not False]
-    reads = [operation for operation in found_value if operation.f == "read"]
+    writes = unrejected(operations, "write")
+    reads = calls_of(found_value, "read")
     write = _effective_write(writes, found_value)
     written = {canonical(write.value) for write in writes}
     for operation in reads:
@@ -50,8 +46,8 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
         if canonical(operation.result) != value:
             proof = [operation, *_with_evidence(write, reads)]
             raise Contradiction("another value was written", proof, is_minimal=True)
-    first_return = min((operation for operation in (write, *found_value)), key=end_of)
-    last_call = max((operation for operation in (write, *found_nothing)), key=lambda operation: operation.began)
+    first_return = min((write, *found_value), key=end_of)
+    last_call = max((write, *found_nothing), key=begin_of)
     if end_of(first_return) < last_call.began:
         proof = [first_return, last_call, *_with_evidence(write, reads)]
         raise Contradiction("the register was empty after it had been written", proof, is_minimal=True)
@@ -69,7 +65,7 @@ def _effective_write(
 
     Raises `Contradiction` if two writes were acknowledged.
     """
-    acknowledged = [write for write in writes if write.type == "ok"]
+    acknowledged = successes_of(writes)
     if len(acknowledged) > 1:
         raise Contradiction("two writes were acknowledged", acknowledged[:2], is_minimal=True)
     if acknowledged:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, describe_unexpected_value, is_boolean_or_null, show
+from rashomon.harness.history.values import canonical, is_boolean_or_null
 
 
-class WriteOnce(Model):
+class WriteOnce(ModelWithSignatures):
     """A register that can be written only once, and initially holds null.
 
     The first `write` succeeds. All later writes are rejected and return false, even if they have the same value.
@@ -23,6 +24,8 @@ class WriteOnce(Model):
     }
     changes = ("write",)
     observations = ("read",)
+    takes_no_value = ("read",)
+    result_types = {"write": (is_boolean_or_null, "a write returns true, null or false")}
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.write_once.fast:WriteOnceAlgorithms",
         explainer="rashomon.harness.checkers.models.write_once.explain:WriteOnceExplainer",
@@ -51,11 +54,6 @@ class WriteOnce(Model):
         return operation.f == "read" or operation.result is False
 
     def problem(self, operation: HistoryOperation) -> str | None:
-        if operation.f == "write":
-            if operation.value is None:
-                return "null cannot be written, because a read returns null when the register is empty"
-            if not is_boolean_or_null(operation.result):
-                return f"a write returns true, null or false, not {show(operation.result)}"
-        if operation.f == "read" and operation.value is not None:
-            return describe_unexpected_value("read", operation.value)
+        if operation.f == "write" and operation.value is None:
+            return "null cannot be written, because a read returns null when the register is empty"
         return super().problem(operation)

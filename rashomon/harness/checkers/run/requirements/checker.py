@@ -62,11 +62,9 @@ class Requirements(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if not options.require:
-            return CheckResult(
-                self.name, "unknown", "there is no limit: add one, as in `require: {failover_seconds: 3}`"
-            )
+            return self._unknown("there is no limit: add one, as in `require: {failover_seconds: 3}`")
         if event := next(recorded_by_harness(history, SCRIPT_FAILED), None):
-            return CheckResult(self.name, "unknown", f"the limits cannot be verified, because {event['value']}")
+            return self._unknown(f"the limits cannot be verified, because {event['value']}")
         assessed = list(_assess(ObservedRun(history, options, self.options.leader_role), options.require))
         verdict = worst(assessment.verdict for _, _, assessment in assessed)
         sentences = [

@@ -56,7 +56,7 @@ def _related_failed_writes(violation: Violation, are_counted: bool) -> list[Hist
     failed = [
         operation for operation in violation.failed if operation.f == explainer.write_function and operation.began < end
     ]
-    values = None if are_counted else set(values_of(violation.core, violation.model) or [])
+    values = None if are_counted else set(values_of(violation.core, violation.model))
     return explainer.failed_writes_to_suspect(failed, values)
 
 
