@@ -20,8 +20,17 @@ from rich.text import Text
 
 from rashomon.cli.check_report import open_for_report, validate_report_path, write_check_report
 from rashomon.cli.options import SECONDS, interruptible
+from rashomon.cli.output.echo import print_notice, warn
 from rashomon.cli.output.json_document import json_text
-from rashomon.cli.output.terminal import VERDICT_STYLE, LiveDisplay, console, print_finding, print_indented
+from rashomon.cli.output.terminal import (
+    VERDICT_STYLE,
+    LiveDisplay,
+    console,
+    print_finding,
+    print_indented,
+    print_line,
+    print_plain,
+)
 from rashomon.harness.checkers.check import AUTO, check
 from rashomon.harness.checkers.checker import CheckProgress, Limits
 from rashomon.harness.checkers.isolation.models import NAME as ISOLATION
@@ -37,7 +46,7 @@ from rashomon.harness.history.formats import open_history, write_history
 from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history, is_history_of_run
 from rashomon.harness.history.formats.reader import STANDARD_INPUT, HistoryReader
 from rashomon.harness.history.gc_pause import skip_collections_at_exit
-from rashomon.harness.history.values import parse_json, visible
+from rashomon.harness.history.values import parse_json
 
 _MAX_PRINTED_OPERATIONS = 50
 """The maximum number of operations of a linearization that are printed. `--json` prints all of them."""
@@ -183,9 +192,9 @@ def check_command(
             results = [result]
     for result in results:
         if notes := result.statistics.get("read_as"):
-            click.echo(f"rashomon: {visible(f'{history}: {notes}')}", err=True)
+            print_notice(f"{history}: {notes}")
         if warning := result.statistics.get("warning"):
-            click.echo(f"rashomon: warning: {visible(warning)}", err=True)
+            warn(warning)
     if as_json:
         click.echo(json_text([result.as_json() for result in results]))
     else:
@@ -268,7 +277,7 @@ def _history_file(path: Path) -> Path:
     if not file.exists():
         raise BadInput(f"{file}: there is no such history: name a history file or a run directory")
     if file != path and file.name != RUN_HISTORY:
-        click.echo(f"rashomon: {visible(f'{path}: reading {file}')}", err=True)
+        print_notice(f"{path}: reading {file}")
     return file
 
 
@@ -288,8 +297,7 @@ def show_progress(out: Console, delay_seconds: float = 0.5) -> Iterator[Callable
         latest = status
         display.update()
 
-    display = LiveDisplay(out, view, delay_seconds=delay_seconds)
-    with display:
+    with LiveDisplay(out, view, delay_seconds=delay_seconds) as display:
         yield progress
 
 
@@ -315,8 +323,7 @@ def _print_result(out: Console, result: CheckResult, explain: bool) -> None:
     is_repeated = any(finding.sentence == result.sentence for finding in result.findings)
     summary = first_line(result.sentence) if is_repeated else result.sentence
     print_indented(out, f"{verdict} ({result.checker}): {escape(summary)}", "  ")
-    if result.gone:
-        print_indented(out, f"  [red]{escape(result.gone)}[/]", "    ")
+    print_line(out, result.gone, "red", "  ")
     for finding in result.findings:
         if finding in result.allowed:  # an allowed anomaly can be in both `findings` and `allowed`; print it once
             continue
@@ -359,14 +366,13 @@ def _print_linearizations(out: Console, results: Sequence[CheckResult]) -> None:
         for key, order in orders.items():
             if remaining <= 0:
                 break
-            title = f"a linearization of {f'key {key}' if key else 'the history'}:"
-            out.print(title, markup=False, soft_wrap=True)
+            print_plain(out, f"a linearization of {f'key {key}' if key else 'the history'}:")
             for position, operation in enumerate(order[:remaining], 1):
                 shown = operation.as_json()
                 unknown = "" if operation.type == "ok" else "  (unknown outcome)"
                 text = f"{_process(operation.process)}  {describe_operation(shown)}{unknown}"
                 when = f"{time_span(shown):>22}  " if result.statistics.get("has_times", True) else ""
-                out.print(f"{position:>6}  {when}{text}", markup=False, soft_wrap=True)
+                print_plain(out, f"{position:>6}  {when}{text}")
             remaining -= len(order)
         if (more := sum(map(len, orders.values())) - _MAX_PRINTED_OPERATIONS) > 0:
             out.print(f"and {more:,} more operations: use --json to print all of them")

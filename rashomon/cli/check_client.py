@@ -17,7 +17,7 @@ from rich.markup import escape
 
 from rashomon.cli.case import print_failure, print_title, run_with_progress
 from rashomon.cli.options import interruptible, is_verbose, results_option, verbose_option
-from rashomon.cli.output.terminal import console, print_finding, print_indented, print_plain
+from rashomon.cli.output.terminal import console, print_finding, print_indented, print_line, print_plain
 from rashomon.cli.output.verdict import print_advice, print_verdict
 from rashomon.harness.campaign.defaults import default_workload
 from rashomon.harness.campaign.extension_rules import workload_rules
@@ -127,8 +127,7 @@ class PrintedClientCheck(ClientCheck):
         else:
             print_title(out, title, case)
             _print_result(out, outcome, verdict)
-        if verdict.hint:
-            print_indented(out, f"    {escape(verdict.hint)}", "      ")
+        print_line(out, verdict.hint)
 
     def show_lack_of_peers(self, system: str) -> None:
         print_plain(

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import click
 
+from rashomon.cli.output.echo import echo, print_notice
 from rashomon.harness.clusters.detached import commands as detached
 from rashomon.harness.clusters.detached import faults as detached_faults
 from rashomon.harness.clusters.detached.controller_client import FaultSummary
 from rashomon.harness.clusters.detached.status import describe_evidence
 from rashomon.harness.database_url import is_database_url, short_url
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.values import visible
 from rashomon.node.registry import UnknownName
 
 running_cluster_option = click.option(
@@ -80,7 +80,7 @@ def up_command(
 
             record(instance, size, recording, port)
         else:
-            _print(detached.up(kind, size, name, notify))
+            echo(*detached.up(kind, size, name, notify))
 
 
 @click.command("exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
@@ -143,8 +143,12 @@ def status_command(cluster: str | None, address: str | None) -> None:
     rashomon down
     """
     with _deferred_notices() as notify:
-        _print(
-            detached.describe(cluster, notify) if address is None else [detached.find_address(cluster, address, notify)]
+        echo(
+            *(
+                detached.describe(cluster, notify)
+                if address is None
+                else [detached.find_address(cluster, address, notify)]
+            )
         )
 
 
@@ -185,17 +189,12 @@ def down_command(cluster: str | None) -> None:
     rashomon down
     rashomon down --cluster local
     """
-    _print(detached.down(cluster, print_notice))
+    echo(*detached.down(cluster, print_notice))
 
 
 def print_fault(verb: str, fault: FaultSummary) -> None:
-    click.echo(visible(f"{verb} fault {fault['number']}: {fault['name']} {fault['description']}"))
-    click.echo(visible(f"  {describe_evidence(fault)}"))
-
-
-def print_notice(sentence: str) -> None:
-    """Print a notice to standard error, so that standard output stays usable by scripts."""
-    click.echo(f"rashomon: {visible(sentence)}", err=True)
+    echo(f"{verb} fault {fault['number']}: {fault['name']} {fault['description']}")
+    echo(f"  {describe_evidence(fault)}")
 
 
 @contextmanager
@@ -210,8 +209,3 @@ def _deferred_notices() -> Iterator[detached.Say]:
     finally:
         for sentence in sentences:
             print_notice(sentence)
-
-
-def _print(lines: list[str]) -> None:
-    for line in lines:
-        click.echo(visible(line))

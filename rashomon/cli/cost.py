@@ -12,7 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from rashomon.cli.options import Duration, results_option, systems_option
-from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_indented
+from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_indented, print_plain
 from rashomon.harness.campaign.check_traits import check_protocol
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.files import write_atomically
@@ -115,7 +115,7 @@ def cost_command(systems: tuple[str, ...], replicas: int, ocean_ms: float, resul
         out.print("A dash means that the operation depends on a timer, and did not succeed with its default setting.")
     results.mkdir(parents=True, exist_ok=True)
     picture = write_atomically(results / "cost.svg", render_chart(rows, f"{replicas} replicas, {ocean_ms:g} ms apart"))
-    out.print(f"In a browser: {picture}", soft_wrap=True, markup=False)
+    print_plain(out, f"In a browser: {picture}")
 
 
 def measure(variant: Variant, function: str, replicas: int, ocean_ms: float) -> Figures:

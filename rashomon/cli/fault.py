@@ -11,7 +11,8 @@ from typing import Any, Literal, cast, get_args, get_origin
 import click
 from pydantic.fields import FieldInfo
 
-from rashomon.cli.cluster import print_fault, print_notice, running_cluster_option
+from rashomon.cli.cluster import print_fault, running_cluster_option
+from rashomon.cli.output.echo import print_notice
 from rashomon.faults.fault import Fault
 from rashomon.harness.clusters.detached import faults as detached_faults
 from rashomon.harness.errors import EXIT_UNKNOWN, BadInput

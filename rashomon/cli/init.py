@@ -37,6 +37,7 @@ from rashomon.cli.new_system.review import print_review, problems_of
 from rashomon.cli.new_system.sql import URL_BY_CLIENT, check_url, client_from_url, is_sql_url
 from rashomon.cli.new_system.start_lines import setup_from_start_lines
 from rashomon.cli.new_system.templates import HEADING, as_yaml
+from rashomon.cli.output.echo import echo
 from rashomon.examples.kept_cluster import keeping_cluster
 from rashomon.harness.database_url import parse_url
 from rashomon.harness.errors import BadInput
@@ -183,12 +184,10 @@ def init_command(
             _require_new(Path(), [f"{name}.yaml", f"break-{name}.yaml"])  # before a cluster is started
         if examples:
             new_client = client_from_examples(examples, start, port, program=program, name=name)
+        elif url:
+            new_client = client_from_url(url, start, port, after_create)
         else:
-            new_client = (
-                client_from_url(url, start, port, after_create)
-                if url
-                else _prompt_for_client(name, str(client), port, start)
-            )
+            new_client = _prompt_for_client(name, str(client), port, start)
     except click.Abort as error:
         raise KeyboardInterrupt("before anything was written") from error
     is_template = client == "http" and not (examples or start.system)
@@ -269,23 +268,16 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, may_try: bo
         client.missing += problems_of(report) if report else sentences
     compose = start.compose
     warnings = warnings_about(compose.project, compose.guess, compose.replicas) if compose else ()
-    for sentence in (
-        *client.remarks,
-        *describe_passwords(start),
-        *(sentences if report else ()),
-        *warnings,
-        *(() if version or compose else [_NO_VERSION.format(name)]),
-    ):
-        click.echo(sentence)
+    echo(*client.remarks, *describe_passwords(start), *(sentences if report else ()), *warnings)
+    if not (version or compose):
+        echo(_NO_VERSION.format(name))
     try:
         with environment_with(client.variables):
             print_review(load_external_system(str(path.resolve()))(), report, has_promoted)
     except BadInput as error:
         client.missing = client.missing or [visible(f"{error}.")]
-    for sentence in client.missing:
-        click.echo(sentence)
     if client.missing:
-        click.echo(f"wrote {', '.join(texts)}, which are not ready for a run; after the changes above:")
+        echo(*client.missing, f"wrote {', '.join(texts)}, which are not ready for a run; after the changes above:")
     else:
         click.echo(f"wrote {', '.join(texts)}; next:")
     for variable in (*start.unset_variables, *client.unset_variables):
@@ -294,9 +286,9 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, may_try: bo
         click.echo(f"  rashomon check-client {name}.yaml  # try the description{' after an edit' if report else ''}")
     else:
         click.echo(f"  rashomon up {name}.yaml            # start the system, to check the description")
-    if client.is_complete and not client.missing:
-        click.echo(f"  rashomon explore {name}.yaml       # search for bugs")
     if not client.missing:
+        if client.is_complete:
+            click.echo(f"  rashomon explore {name}.yaml       # search for bugs")
         click.echo(f"  rashomon run break-{name}.yaml     # inject faults, and check the history")
 
 
@@ -324,8 +316,7 @@ def _init_recording(start: ReplicaSetup, name: str, port: int | None, recordings
     )
     write_new_files(Path(), {f"{name}.yaml": HEADING + as_yaml(start.keys) + http})
     click.echo(f"They connect to {clients.describe_ports(ports)}." if ports else _UNKNOWN_PORT)
-    for warning in (*warnings_about(project, guess, replicas), *warnings_about_stores(replicas, databases)):
-        click.echo(warning)
+    echo(*warnings_about(project, guess, replicas), *warnings_about_stores(replicas, databases))
     missing = [file for file in files if not Path(file).exists()]
     if missing and len(files) > 1:
         click.echo(
@@ -404,7 +395,7 @@ def _read_compose_file(path: Path, replicas: str | None, is_sql: bool) -> Replic
     project = Project(path, _split(replicas or ""))
     learn_passwords(project)
     guess = Guess(project.services.values())
-    click.echo("\n".join([f"Guessed from {path}:", *describe_services(guess)]))
+    echo(f"Guessed from {path}:", *describe_services(guess))
     default = ",".join(service.name for service in (guess.sql_replicas if is_sql else guess.replicas))
     names = list(dict.fromkeys(_split(_prompt("Services that clients talk to", replicas, default))))
     if unknown := [name for name in names if name not in project.services]:

@@ -18,7 +18,7 @@ from rich.text import Text
 
 from rashomon.cli.options import interruptible
 from rashomon.cli.output.scenes import print_reports, save_findings
-from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_indented
+from rashomon.cli.output.terminal import LiveDisplay, console, plain_table, print_indented, print_line, print_plain
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.locate import locate_system
@@ -159,7 +159,7 @@ def isolation_command(
     if not as_json:
         _print(out, levels, interleavings.unsupported_steps)
         for run in (run for level in levels for run in _violations(level, requirements)):
-            print_indented(out, f"[red]{escape(run.reason)}[/]", "  ")
+            print_line(out, run.reason, "red", indent="")
         if explain:
             _print_interleavings(out)
         print_reports(out, reports, seed)
@@ -177,7 +177,7 @@ def isolation_command(
         ]
         click.echo(json.dumps(fields, indent=2))
     elif saved:
-        out.print("\nSaved:", *(f"  {path}" for path in saved), sep="\n", markup=False, soft_wrap=True)
+        print_plain(out, "\nSaved:", *(f"  {path}" for path in saved))
     if directory:
         _publish(directory, short_name(name), levels, reports, outcome)
     sys.exit(outcome.exit_code)

@@ -29,7 +29,7 @@ from rashomon.cli.options import (
 )
 from rashomon.cli.output.ci import publish, publish_junit, run_fields, summarize_runs
 from rashomon.cli.output.json_document import JsonFields, json_option, json_output
-from rashomon.cli.output.terminal import console
+from rashomon.cli.output.terminal import console, print_plain
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.run.invariants import ReportedViolations
 from rashomon.harness.checkers.text.finding_lines import describe_kind, is_invariant
@@ -141,7 +141,7 @@ def replay_run(
 def _announce_change(out: Console, spec: RunSpec, directory: Path) -> bool:
     """Say why the replay is likely to differ, if it is. Returns whether the program has changed."""
     if changed := describe_changed_program(spec, directory):
-        out.print(changed, markup=False, soft_wrap=True)
+        print_plain(out, changed)
     elif read_results(directory, []).replayable is False:
         out.print("This run did not repeat when it was recorded, so the replay will probably differ too.")
     return changed is not None

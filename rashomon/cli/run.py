@@ -27,7 +27,7 @@ from rashomon.cli.options import (
     verbose_option,
 )
 from rashomon.cli.output.json_document import JsonFields, json_option, json_output
-from rashomon.cli.output.terminal import console
+from rashomon.cli.output.terminal import console, print_plain
 from rashomon.faults.targets import targets_in
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import (
@@ -174,7 +174,7 @@ def _suggest_more_tries(out: Console, cases: Sequence[RunSpec], runs: Sequence[J
     if is_finding and runs and all(run["verdict"] == "valid" for run in runs):
         out.print("The finding did not recur. It may depend on timing, and need several tries:")
         command = shlex.join(["rashomon", "replay", runs[-1]["directory"], "--times", "10"])
-        out.print(f"  {command}", markup=False, soft_wrap=True)
+        print_plain(out, f"  {command}")
 
 
 def _is_external(case: RunSpec) -> bool:
@@ -193,7 +193,7 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec], is
     name = shlex.quote(str(campaign))
     if is_description:
         out.print("This run had no faults. To search for bugs:")
-        out.print(f"  rashomon explore {name}", markup=False, soft_wrap=True)
+        print_plain(out, f"  rashomon explore {name}")
         return
     if not any(map(_depends_on_seed, cases)):
         return
@@ -208,7 +208,7 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec], is
         command = f"rashomon explore {name} --cluster simulated"
     elif all(case.cluster_kind.is_simulated for case in cases):
         command = f"rashomon explore {name} --minutes {1 if cases[0].cluster_kind.has_virtual_time else 10}"
-    out.print(f"  {command}", markup=False, soft_wrap=True)
+    print_plain(out, f"  {command}")
     choices = [choice for case in cases for choice in case.nemesis.choices]
     targets = {target for choice in choices for target in targets_in(choice.options)}
     leader_roles = {make_system(case.system.name).leader_role for case in cases} - {None}

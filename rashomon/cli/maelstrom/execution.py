@@ -16,6 +16,7 @@ import yaml
 
 from rashomon.cli.campaign import run_campaign
 from rashomon.cli.options import interruptible
+from rashomon.cli.output.echo import print_notice
 from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.terminal import console, print_plain
 from rashomon.harness.campaign.load import parse_campaign
@@ -60,7 +61,7 @@ class Execution:
             raise
         text = yaml.safe_dump(dict(campaign), sort_keys=False, default_flow_style=None, width=110)
         for remark in remarks:
-            click.echo(f"rashomon: {visible(remark)}", err=True)
+            print_notice(remark)
         if self.dry_run:
             fields["planned"] = [case.model_dump(mode="json") for case in cases]
             click.echo(text, nl=False)

@@ -97,14 +97,17 @@ def _example_assertion(compose: ComposeSetup) -> dict[str, str]:
 
 def builtin_requests(name: str, system: str, ports: Ports, compose: ComposeSetup) -> NewClient:
     """Return a copy of the `http` requests of a built-in system."""
-    builtin = _builtin_description(system)
+    builtin = _builtin_system(system).description
     requests = (BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml").read_text("utf-8").partition("\nhttp:\n")[2]
     requests = _edit(requests, r"^  port: (.*)", str(ports))
     options = _copied_options(builtin)
     keys = {"leader_role": builtin.leader_role} | ({"options": options} if options else {})
-    client = NewClient(f"{as_yaml(keys)}http:\n{requests}", remarks=[f"They use the built-in requests for {system}."])
-    client.workloads = _workloads_of(system)
-    client.is_complete = True
+    client = NewClient(
+        f"{as_yaml(keys)}http:\n{requests}",
+        remarks=[f"They use the built-in requests for {system}."],
+        workloads=_workloads_of(system),
+        is_complete=True,
+    )
     if system == "vault":
         client.missing.append(
             "Vault must be unsealed, and have version 1 of the key-value engine at kv/: do that in `assemble`, and put "
@@ -154,7 +157,7 @@ def _describe_missing_password(login: Login, place: str) -> str:
 
 def builtin_client(name: str, system: str, ports: Ports | None, start: ReplicaSetup) -> NewClient:
     """Return a copy of a built-in client class. If `ports` is None, it keeps its port."""
-    builtin = _builtin_description(system)
+    builtin = _builtin_system(system).description
     code = (BUILTIN_SYSTEMS_DIRECTORY / f"{system}_client.py").read_text("utf-8")
     ports = ports or int(re.findall(r"(?m)^PORT = (\d+)", code)[0])
     fit = _fit(system, ports, start)
@@ -239,10 +242,6 @@ def _edit(source: str, pattern: str, replacement: str) -> str:
 
 def _builtin_system(system: str) -> type[ExternalSystem]:
     return load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml"))
-
-
-def _builtin_description(system: str) -> Description:
-    return _builtin_system(system).description
 
 
 def _workloads_of(system: str) -> str:

@@ -16,6 +16,7 @@ import click
 from rashomon.cli.new_system.clients import NewClient
 from rashomon.cli.new_system.replicas import ReplicaSetup
 from rashomon.cli.new_system.templates import DELETES, draft_description
+from rashomon.cli.output.echo import echo
 from rashomon.examples.candidates import admit_ordinary_keys
 from rashomon.examples.commands import find_commands
 from rashomon.examples.curl import FoundExamples, find_examples
@@ -93,10 +94,10 @@ def client_from_examples(
         _list("Not sent to a running cluster:", [f"line {step.line}: setup" for step in lines.shown("setup")])
         _ask_before_writing(addresses, commands)
     else:
-        _say(f"Starting the cluster to try {commands} of {path}, also during a restart and a partition ...")
+        echo(f"Starting the cluster to try {commands} of {path}, also during a restart and a partition ...")
     learned = _learn(start, found, port)
     if learned.failure and lines.first_writes[0].example.as_shown:
-        _say("The write has failed with the server of another command. Starting again, to try it as it is shown ...")
+        echo("The write has failed with the server of another command. Starting again, to try it as it is shown ...")
         learned = _learn(start, found.as_shown(), port)
     if learned.failure:
         advice = f". {_ask_to_correct(name, learned.guesses)}" if learned.guesses else ""
@@ -120,11 +121,15 @@ def client_from_examples(
         file = _write_guesses(name, learned.guesses)
         remarks.append(f"If a request is wrong, correct {file}, remove the other new files, and use --examples {file}.")
     missing = [f"{visible(problem)}." for problem in learned.problems]
-    client = NewClient(learned.text, remarks=remarks, missing=missing, workloads=DELETES if learned.has_delete else "")
-    client.is_complete = True
-    client.variables = {credential.variable: credential.value for credential in found.credentials.known}
-    client.unset_variables = unset_variables
-    return client
+    return NewClient(
+        learned.text,
+        remarks=remarks,
+        missing=missing,
+        workloads=DELETES if learned.has_delete else "",
+        is_complete=True,
+        variables={credential.variable: credential.value for credential in found.credentials.known},
+        unset_variables=unset_variables,
+    )
 
 
 def _ask_to_correct(name: str, guesses: str) -> str:
@@ -213,9 +218,9 @@ def _lines_of(found: FoundExamples) -> LabelledLines:
 
 def _list(title: str, phrases: Sequence[str]) -> None:
     if phrases:
-        _say(title, *(f"  {redact(phrase)}" for phrase in phrases[:_MAX_LISTED]))
+        echo(title, *(f"  {redact(phrase)}" for phrase in phrases[:_MAX_LISTED]))
     if len(phrases) > _MAX_LISTED:
-        _say(f"  and {len(phrases) - _MAX_LISTED} more")
+        echo(f"  and {len(phrases) - _MAX_LISTED} more")
 
 
 def _is_own_host(start: ReplicaSetup, host: str) -> bool:
@@ -263,7 +268,7 @@ def _learn(start: ReplicaSetup, found: FoundExamples, port: int | None) -> Learn
             credentials=found.credentials,
             leader_port=_leader_port(start, lines),
         )
-        if runner := runner_for_systems([name], [], _say):
+        if runner := runner_for_systems([name], [], echo):
             from rashomon.harness.runner.calls import call  # the Docker SDK is slow to import
 
             return call(runner, learn, lesson)
@@ -292,8 +297,3 @@ def _likely_ports(start: ReplicaSetup, lines: LabelledLines, service: ComposeSer
     mapped = [target_by_published[port] for port in stated if port in target_by_published]
     ports = [*mapped, *stated, start.compose.guess.port_of(service), *service.ports, *_USUAL_PORTS]
     return list(dict.fromkeys(filter(None, ports)))
-
-
-def _say(*lines: str) -> None:
-    for line in lines:
-        click.echo(visible(line))

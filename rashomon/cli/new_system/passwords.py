@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +22,10 @@ _COMMAND_KEYS = ("start", "run", "restart", "after_each_start", "promote", "rejo
 
 def learn_passwords_of_file(path: Path) -> None:
     """From now on, redact the passwords in a file of start lines, and in the files that it names."""
-    text = _text_of(path)
+    try:
+        text = path.read_text("utf-8", "replace")
+    except OSError:  # the reader of start lines reports the error
+        return
     learn_script(text)
     learn_files(text, Path.cwd())
 
@@ -84,9 +87,3 @@ def _replaced(part: Any, variables: PasswordVariables) -> Any:
 
 def _has_commands(key: str) -> bool:
     return key in _COMMAND_KEYS or re.fullmatch(r"n\d+", key) is not None  # `promote` may have one for each replica
-
-
-def _text_of(path: Path) -> str:
-    with suppress(OSError):  # the reader of start lines reports the error
-        return path.read_text("utf-8", "replace")
-    return ""

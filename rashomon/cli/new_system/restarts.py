@@ -12,6 +12,7 @@ import click
 
 from rashomon.cli.new_system.passwords import environment_with
 from rashomon.cli.new_system.templates import as_yaml
+from rashomon.cli.output.echo import echo
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
@@ -47,7 +48,7 @@ def check_restarts(path: Path, lines_file: Path | None, variables: Mapping[str, 
     except (BadInput, ClusterError) as error:
         return RestartCheck(None, [visible(f"The description could not be tried: {error}.")])
     except KeyboardInterrupt:
-        click.echo(visible(f"{path} can be used, but a search reports it as a finding if a replica does not restart."))
+        echo(f"{path} can be used, but a search reports it as a finding if a replica does not restart.")
         raise
     if keys := new_keys(report, system.ready_seconds or 0.0, bool(lines_file)):
         text = path.read_text("utf-8")

@@ -10,8 +10,8 @@ from rashomon.cli.new_system.promotions import try_commands
 from rashomon.cli.new_system.restarts import describe, new_keys, try_description
 from rashomon.cli.new_system.review import print_review, problems_of
 from rashomon.cli.new_system.templates import as_yaml
+from rashomon.cli.output.echo import echo
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_BAD_INPUT, EXIT_UNKNOWN
-from rashomon.harness.history.values import visible
 from rashomon.harness.runs.measurement import write_function
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.measured import Measured
@@ -34,8 +34,7 @@ def try_and_review(system: ExternalSystem) -> int:
     tries_promotion = bool(description.start and description.promote)
     keys, problems = try_commands(system) if tries_promotion else ({}, [])
     report = try_description(str(system.path))
-    for sentence in describe(report, description, None):
-        click.echo(visible(redact(sentence)))
+    echo(*map(redact, describe(report, description, None)))
     print_review(system, report, has_promoted=tries_promotion and not (keys or problems))
     problems += problems_of(report)
     if system.client_kind.only_creates and description.consistency != "linearizable":
@@ -43,13 +42,12 @@ def try_and_review(system: ExternalSystem) -> int:
             "A search can check a `write` that only creates keys for linearizability alone: remove `consistency`, or give "
             "the client a `write` that also changes an existing key."
         )
-    for sentence in problems:
-        click.echo(sentence)
+    echo(*problems)
     keys |= new_keys(report, system.ready_seconds or description.ready_seconds, has_start_lines=False)
     if _agree(description.measured, report.measured):
         del keys["measured"]
     if keys and not problems:
-        click.echo(visible(f"Add these lines to {system.path.name}, in place of those with the same keys:"))
+        echo(f"Add these lines to {system.path.name}, in place of those with the same keys:")
         click.echo(indent(redact(as_yaml(keys)), "  "), nl=False)
     if description.failed_restart and not report.failure:
         click.echo("The replicas now return after a restart: remove `failed_restart`.")

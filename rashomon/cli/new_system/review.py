@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import click
 
+from rashomon.cli.output.echo import echo
 from rashomon.harness.campaign.defaults import default_workload
 from rashomon.harness.history.values import visible
 from rashomon.harness.runs.measurement import write_function
@@ -40,7 +41,7 @@ def print_review(system: ExternalSystem, report: RestartReport | None, has_promo
     rows = [("", "", "basis", "change it with"), *review_rows(system, report, has_promoted)]
     cells = [[visible(shorten(redact(cell), _MAX_VALUE_CHARACTERS)) for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    click.echo(visible(f"Review {system.path.name}:"))
+    echo(f"Review {system.path.name}:")
     for row in cells:
         click.echo(("  " + "  ".join(map(str.ljust, row, widths))).rstrip())
 

@@ -9,9 +9,9 @@ from typing import Any
 import click
 
 from rashomon.cli.new_system.replicas import ReplicaSetup
+from rashomon.cli.output.echo import echo
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.values import visible
 from rashomon.harness.systems.start_lines.lines import StartLine, ports_by_replica, replica_lines
 from rashomon.harness.text import counted, list_first, shorten
 from rashomon.secrets.redact import known_secrets, redact
@@ -46,17 +46,14 @@ def setup_from_start_lines(path: Path, client_port: int | None = None) -> Replic
             ports = "  (shared by all replicas, without faults)"
         command = shorten(" ".join(redact(line.run).split()), 70)
         owner = f"  (as part of {line.files_of})" if line.files_of else ""
-        click.echo(visible(f"  {replica_by_index.get(index) or line.starts or 'step':<6}{command}{ports}{owner}"))
-    if found.hidden:
-        hidden = list_first(found.hidden, _MAX_LISTED)
-        click.echo(visible(f"Data from an earlier start is hidden from every run, and stays as it is: {hidden}."))
-    if found.reused:
-        reused = list_first(found.reused, _MAX_LISTED)
-        click.echo(visible(f"Every run changes its own copy of {reused}. If that is old data, add it to `data_paths`."))
-    if found.outputs:
-        outputs = list_first(found.outputs, _MAX_LISTED)
+        echo(f"  {replica_by_index.get(index) or line.starts or 'step':<6}{command}{ports}{owner}")
+    if hidden := list_first(found.hidden, _MAX_LISTED):
+        echo(f"Data from an earlier start is hidden from every run, and stays as it is: {hidden}.")
+    if reused := list_first(found.reused, _MAX_LISTED):
+        echo(f"Every run changes its own copy of {reused}. If that is old data, add it to `data_paths`.")
+    if outputs := list_first(found.outputs, _MAX_LISTED):
         advice = "If possible, remove the redirection or the option that sends it there"
-        click.echo(visible(f"The output in {outputs} is missing from the logs, and can be taken for data. {advice}."))
+        echo(f"The output in {outputs} is missing from the logs, and can be taken for data. {advice}.")
     if len(replica_by_index) == 1:
         click.echo(
             "There is only one replica. If its line starts a whole cluster, faults cannot separate the members: write a "
@@ -113,9 +110,7 @@ def _propose(original: Path, lines: Sequence[str]) -> str:
         location = f"The lines above are now in {path}"
     except OSError as error:
         location = f"The lines above could not be written to {path} ({error.strerror}), so save them in a file"
-    click.echo("With a line for each server:")
-    for line in text.splitlines():
-        click.echo(f"  {visible(line)}")
+    echo("With a line for each server:", *(f"  {line}" for line in text.splitlines()))
     return f"{location}. Add any steps that create their files or join them, and run `init` with that file"
 
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from rashomon.cli.output.ci import warn
+from rashomon.cli.output.echo import warn
 from rashomon.cli.output.real_findings import repeat_command
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.files import write_atomically

@@ -7,10 +7,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
-import click
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.cli.output.echo import warn
 from rashomon.cli.output.json_document import JsonFields
 from rashomon.cli.output.terminal import VERDICT_STYLE, verdict_cell
 from rashomon.harness.campaign.locate import builtin_campaigns
@@ -23,7 +23,6 @@ from rashomon.harness.errors import (
     EXIT_VIOLATION,
 )
 from rashomon.harness.files import write_atomically
-from rashomon.harness.history.values import visible
 from rashomon.harness.outcome import CommandOutcome, conclude, conclude_runs
 from rashomon.harness.report.job_summary import SUMMARY_FILE, JobSummary, SummaryRow, SummarySection, append_to_job_page
 from rashomon.harness.report.junit import (
@@ -223,7 +222,3 @@ def _warning_if_unwritable(path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         warn(f"cannot write {path} ({error.strerror})")
-
-
-def warn(sentence: str) -> None:
-    click.echo(f"rashomon: warning: {visible(sentence)}", err=True)

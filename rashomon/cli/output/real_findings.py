@@ -11,7 +11,7 @@ from rich.markup import escape
 
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.real_progress import describe_finding, print_cause, result_of
-from rashomon.cli.output.terminal import print_indented, print_plain
+from rashomon.cli.output.terminal import print_indented, print_line, print_plain
 from rashomon.harness.diagnosis.acceptance.entries import narrowest_entries
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
@@ -65,7 +65,7 @@ class FindingPrinter:
                 self.notes.append(line)
             if note in outcome.limits and line not in self._printed_notes:
                 self._printed_notes.add(line)
-                print_indented(self._out, f"    {escape(line)}", "      ")
+                print_line(self._out, line)
         if (report := Path(outcome.folder) / "report.html").exists():
             print_plain(self._out, f"    report: {report}")
         findings = enumerate(self._search.state.findings)
@@ -125,7 +125,7 @@ class FindingPrinter:
         else:
             out.print()
             print_cause(out, _title(number).strip(), finding)
-            print_indented(out, f"  {escape(describe_example(self._search, finding))}", "    ")
+            print_line(out, describe_example(self._search, finding), indent="  ")
             parts = [finding.reproduction]
             parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
             parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]

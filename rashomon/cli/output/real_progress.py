@@ -12,7 +12,7 @@ from rich.markup import escape
 from rashomon.cli.output.real_coverage import describe_kinds, describe_left_out
 from rashomon.cli.output.scenes import print_scene
 from rashomon.cli.output.story import print_crash_evidence
-from rashomon.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain
+from rashomon.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_line, print_plain
 from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_KEPT
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
@@ -102,7 +102,7 @@ def print_outcome(
         and outcome.exchanges
         and sum(run.purpose == "step" for run in state.runs if run.subject == trial.subject) == 1
     ):
-        print_indented(out, f"    {escape(describe_request(outcome.exchanges))}", "      ")
+        print_line(out, describe_request(outcome.exchanges))
     if trial.purpose == "first try" and state.first_tries.get(trial.pattern_key):
         out.print(
             f"    {trial.words} gets no further runs. If the client is not meant for it, name the other workloads under "
@@ -111,9 +111,8 @@ def print_outcome(
         )
     _print_findings_of_run(out, state, trial, outcome, printed)
     for sentence in summarize_accepted(outcome.guarantees.accepted if outcome.guarantees else ()):
-        print_indented(out, f"    {escape(sentence)}", "      ")
-    if outcome.missed_chance:
-        print_indented(out, f"    [yellow]{escape(outcome.missed_chance)}[/]", "      ")
+        print_line(out, sentence)
+    print_line(out, outcome.missed_chance, "yellow")
     if outcome.verdict != "valid" and not (trial.examines_finding or outcome.flow_findings):
         print_plain(out, f"    run: {outcome.folder}")
 
@@ -169,7 +168,7 @@ def print_cause(out: Console, label: str, finding: RealFinding) -> None:
     if result.gone and finding.guarantee == WRITES_KEPT:  # the proof may show only the first read that missed a write
         facts.append(f"The final reads of this run, after all faults, show that {result.gone}.")
     for sentence in (*crashes, *proof, *facts):
-        print_indented(out, f"  {escape(sentence)}", "    ")
+        print_line(out, sentence, indent="  ")
     for proved in result.findings[finding.proof :][:1]:
         print_scene(out, proved.scene, "  ")
         print_crash_evidence(out, proved, result.directory, "  ")

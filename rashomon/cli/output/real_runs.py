@@ -21,7 +21,7 @@ from rashomon.cli.output.real_progress import (
     result_of,
     title_of,
 )
-from rashomon.cli.output.terminal import LiveDisplay, print_indented
+from rashomon.cli.output.terminal import LiveDisplay, print_indented, print_line
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.allowances import describe_allowances
@@ -121,7 +121,7 @@ class SearchPrinter:
             if sentence not in describe_allowances(earlier_plan.subject.allowances):
                 print_indented(self.out, f"    {escape(sentence)}", "    ")
         if plan.pattern_names != earlier_plan.pattern_names:
-            print_indented(self.out, f"  {escape(describe_new_plan(plan))}", "    ")
+            print_line(self.out, describe_new_plan(plan), indent="  ")
 
     def estimate(self, budget_left: ExplorationBudget, clusters: float) -> None:
         print_estimate(self.out, self.search, budget_left, clusters)

@@ -8,7 +8,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.cli.output.terminal import print_indented
+from rashomon.cli.output.terminal import print_indented, print_line
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.scenes import SceneProof, SceneReport
@@ -25,7 +25,7 @@ def print_reports(out: Console, reports: Sequence[SceneReport], seed: int) -> No
             print_scene(out, proof, "  ")
             out.print()
             for sentence in (*proof.reasons, proof.recurrence):
-                print_indented(out, f"  {escape(sentence)}", "    ")
+                print_line(out, sentence, indent="  ")
     if reports:
         out.print(f"\nThe scenes were generated with --seed {seed}.")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.cli.output.terminal import print_finding, print_indented, print_plain
+from rashomon.cli.output.terminal import print_finding, print_indented, print_line, print_plain
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.report.narration.point import CheckedCondition, CheckedPoint
@@ -46,7 +46,7 @@ def print_story(out: Console, story: Story) -> None:
     """Print the events of a scenario. Each event of the point is followed by its explanation."""
     conditions = story.point.conditions if story.point else []
     out.print()
-    print_indented(out, f"    {escape(story.cast)}", "      ")
+    print_line(out, story.cast)
     for row in story.text_rows():
         style = "dim" if row.kind in _DIM_KINDS else _STYLES.get(row.kind, "none")
         print_indented(
@@ -59,8 +59,8 @@ def print_story(out: Console, story: Story) -> None:
         out.print("    The run also shows:")
     for condition in others:
         _print_condition(out, condition)
-    for remark in filter(None, (story.folded, story.limitation)):
-        print_indented(out, f"    [dim]{escape(remark)}[/]", "      ")
+    print_line(out, story.folded, "dim")
+    print_line(out, story.limitation, "dim")
     out.print()
 
 
@@ -69,7 +69,7 @@ def print_explanation(out: Console, finding: Finding, with_messages: bool = Fals
     if (explanation := finding.explanation) is None:
         return
     for sentence in explanation.sentences:
-        print_indented(out, f"{indent}[bold]{escape(sentence)}[/]", f"{indent}  ")
+        print_line(out, sentence, "bold", indent)
     if with_messages and explanation.lines and explanation.messages:
         out.print(f"{indent}The messages behind this finding:")
         for line in explanation.lines:
@@ -83,7 +83,7 @@ def print_crash_evidence(out: Console, finding: Finding, run_directory: Path, in
     paths = [run_directory / (files.archive or Path(files.path).parent) for files in crash.kept if files.path]
     problems = [remark for files in crash.kept if not files.path for remark in files.remarks]
     for sentence in (*crash.states, *problems[:1]):
-        print_indented(out, f"{indent}{escape(sentence)}", f"{indent}  ")
+        print_line(out, sentence, indent=indent)
     if paths:
         print_plain(out, f"{indent}files before the restart: {paths[0]}")
 
@@ -98,7 +98,7 @@ def print_path(out: Console, finding: Finding, indent: str, after: str) -> None:
             out, f"[red]{escape(lines.label)}[/]", lines._replace(headline=headline, details=()), indent, after
         )
     for fact in finding.explanation.facts:
-        print_indented(out, f"{indent}{escape(fact)}", f"{indent}  ")
+        print_line(out, fact, indent=indent)
 
 
 def _print_condition(out: Console, condition: CheckedCondition) -> None:

@@ -8,7 +8,6 @@ import sys
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
 from rich.console import Console, ConsoleOptions, RenderableType
@@ -117,9 +116,7 @@ class LiveDisplay:
         self.update()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *error: object) -> None:
         if self._live:
             self._live.stop()
 
@@ -195,6 +192,12 @@ def print_plain(out: Console, *lines: str) -> None:
     """Print lines without markup and without wrapping, so that the paths and commands in them can be copied."""
     for line in lines:
         out.print(line, markup=False, soft_wrap=True)
+
+
+def print_line(out: Console, text: str | None, style: str = "none", indent: str = "    ") -> None:
+    """Print a text without markup, unless it is empty. Its further lines are indented by two more columns."""
+    if text:
+        print_indented(out, f"{indent}[{style}]{escape(text)}[/]", f"{indent}  ")
 
 
 def print_indented(out: Console, markup: str, indent: str) -> None:

@@ -11,6 +11,8 @@ import shlex
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
+from operator import attrgetter
 
 from rich.console import Console
 from rich.markup import escape
@@ -28,6 +30,7 @@ from rashomon.cli.output.terminal import (
     VERDICT_STYLE,
     print_finding,
     print_indented,
+    print_line,
     print_plain,
     without_asides,
     wraps_lines,
@@ -38,7 +41,7 @@ from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.errors import announced
-from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.narration.story import Story
@@ -104,7 +107,7 @@ def _print_all(
     point = story.point if story else None
     _print_reason(out, result, point, whole_story, verbose)
     if result.kept and (verbose or story):
-        _print_line(out, result.kept.sentence)
+        print_line(out, result.kept.sentence)
     _print_findings(
         out, result, proof_lines, verbose, with_messages=verbose and not (story and whole_story), printed=printed
     )
@@ -113,7 +116,7 @@ def _print_all(
     limits = limits_sentence(result)
     if verbose or limits:
         _print_measurements(out, result)
-    _print_line(out, limits)
+    print_line(out, limits)
     if verbose:
         _print_details(out, result)
     _print_missed_faults(out, result)
@@ -124,7 +127,7 @@ def _print_all(
     if result.report.exists():  # if there is no report, a note explains why
         print_plain(out, f"    report: {result.report}")
     if result.divergence:
-        _print_line(out, f"not replayable: {result.divergence}", "yellow")
+        print_line(out, f"not replayable: {result.divergence}", "yellow")
     elif result.findings and verbose:
         if result.replayable:
             out.print("    replayable: a second run printed the same bytes at the same virtual times")
@@ -133,11 +136,11 @@ def _print_all(
             print_plain(out, f"    shrink: {command}")
 
 
-def _print_line(out: Console, text: str | None, style: str = "none", brief: bool = False) -> None:
-    """Print a line below the verdict, unless it is empty. `brief` leaves out asides that would need a second line."""
-    if text:
-        text = without_asides(text, out.width - len(_INDENT)) if brief else text
-        print_indented(out, f"{_INDENT}[{style}]{escape(text)}[/]", f"{_INDENT}  ")
+def _print_brief(out: Console, text: str | None, verbose: bool, style: str = "none") -> None:
+    """Print a line below the verdict. Unless `verbose`, leave out asides that would need a second line."""
+    if text and not verbose:
+        text = without_asides(text, out.width - len(_INDENT))
+    print_line(out, text, style)
 
 
 def _print_reason(
@@ -158,19 +161,19 @@ def _print_reason(
     if point and not result.findings:
         print_point(out, point, result.headline, with_steps=not whole_story)
     if is_headline:
-        _print_line(out, reason)
+        print_line(out, reason)
     if result.mismatch:
         is_shown = not set(result.anomalies).isdisjoint(result.expected_anomalies)
         hint = "; if the same bug causes the unexpected anomalies, list them in `expect` under `tolerate`"
-        _print_line(out, result.mismatch + hint if is_shown else result.mismatch, "bold red")
-    _print_line(out, result.gone, "red", brief=not verbose)
-    _print_line(out, result.rests_on and f"based on {result.rests_on}", brief=not verbose)
-    _print_line(out, silent_sentence(result), "yellow")
+        print_line(out, result.mismatch + hint if is_shown else result.mismatch, "bold red")
+    _print_brief(out, result.gone, verbose, "red")
+    _print_brief(out, result.rests_on and f"based on {result.rests_on}", verbose)
+    print_line(out, silent_sentence(result), "yellow")
     # In a run that mixes levels, a violation can have the name of an anomaly that a weaker level allows.
     if verdict != "violation" and (allowed := dict.fromkeys(finding.anomaly for finding in result.allowed)):
-        _print_line(out, f"anomalies that this isolation level allows: {', '.join(allowed)}")
+        print_line(out, f"anomalies that this isolation level allows: {', '.join(allowed)}")
     for caveat in result.caveats:
-        _print_line(out, caveat, "yellow", brief=not verbose)
+        _print_brief(out, caveat, verbose, "yellow")
 
 
 def _print_findings(
@@ -184,30 +187,31 @@ def _print_findings(
     """Print the first finding, and name the other kinds. With `verbose`, print several findings."""
     ordered = map(result.findings.__getitem__, worst_first(result))
     findings = [finding for finding in ordered if finding not in printed]
-    shown = _findings_to_print(_first_of_each_anomaly(findings) if result.system.command else findings)
+    # All nodes run the same program, so its further findings of one kind mostly repeat the first.
+    first_of_each_anomaly = [same[0] for same in grouped(findings, attrgetter("anomaly")).values()]
+    shown = _findings_to_print(first_of_each_anomaly if result.system.command else findings)
     shown = shown if verbose else shown[:1]
     for index, finding in enumerate(shown):
         lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
         if finding.explanation and finding.explanation.replaces_proof and not verbose:
             print_path(out, finding, _INDENT, after=result.headline)
-            print_crash_evidence(out, finding, result.directory, _INDENT)
-            continue
-        if proof_lines is not None:
-            lines = lines._replace(details=(*lines.details[:proof_lines], _REST_OMITTED))
-        print_finding(out, f"[red]{escape(lines.label)}[/]", lines, _INDENT, after="" if index else result.headline)
-        print_scene(out, finding.scene, _INDENT)
-        print_explanation(out, finding, with_messages=with_messages and not index)
+        else:
+            if proof_lines is not None:
+                lines = lines._replace(details=(*lines.details[:proof_lines], _REST_OMITTED))
+            print_finding(out, f"[red]{escape(lines.label)}[/]", lines, _INDENT, after="" if index else result.headline)
+            print_scene(out, finding.scene, _INDENT)
+            print_explanation(out, finding, with_messages=with_messages and not index)
         print_crash_evidence(out, finding, result.directory, _INDENT)
     labels = dict.fromkeys(split_finding(finding.checker, finding.anomaly, "").label for finding in findings)
     if verbose and (more := result.findings_total - len(printed) - len(shown)) > 0:
-        _print_line(out, f"and {more} more in the report")
+        print_line(out, f"and {more} more in the report")
     elif not verbose and len(labels) > 1:
-        _print_line(out, f"also found: {', '.join([*labels][1:])}")
+        print_line(out, f"also found: {', '.join([*labels][1:])}")
 
 
 def _print_measurements(out: Console, result: RunResult) -> None:
     if result.failover:
-        _print_line(out, f"failover: {result.failover}")
+        print_line(out, f"failover: {result.failover}")
     if figures := maelstrom_figures(result):
         for figure in figures.texts():
             print_indented(out, f"    {figure.name}: [bold]{figure.value}[/] {figure.details}", "      ")
@@ -215,26 +219,23 @@ def _print_measurements(out: Console, result: RunResult) -> None:
 
 def _print_details(out: Console, result: RunResult) -> None:
     if (demand := result.statistics("isolation").get("demand")) and demand not in result.reason:
-        _print_line(out, demand, "dim")
+        print_line(out, demand, "dim")
     _print_fault_figures(out, result)
     _print_errors(out, result)
     for sentence in warning_sentences(result.log_warnings)[:3]:
-        _print_line(out, sentence, "dim")
-    _print_line(out, result.proxy and f"proxy: {result.proxy}")
+        print_line(out, sentence, "dim")
+    print_line(out, result.proxy and f"proxy: {result.proxy}")
 
 
 def _print_missed_faults(out: Console, result: RunResult) -> None:
     """Name the faults whose effect was not confirmed. Similar ones share a line, which gives the reason of the first."""
-    faults_by_kind: dict[tuple[str, str], list[RecordedInjection]] = {}
-    for fault in result.injections:
-        if fault.miss:
-            faults_by_kind.setdefault((fault.fault, fault.miss), []).append(fault)
-    for (name, miss), faults in faults_by_kind.items():
+    missed = (fault for fault in result.injections if fault.miss)
+    for (name, miss), faults in grouped(missed, attrgetter("fault", "miss")).items():
         numbers = list_first([f"#{fault.number}" for fault in faults], _MAX_FAULT_NUMBERS)
         first = faults[0]
         reason = first.packets_sentence if first.had_no_effect and first.packets == {} else first.detail
         if not (reason and reason in result.reason):
-            _print_line(out, f"{name} {numbers} {miss}{reason and ': '}{reason}", "yellow")
+            print_line(out, f"{name} {numbers} {miss}{reason and ': '}{reason}", "yellow")
 
 
 def print_advice(out: Console, result: RunResult, verbose: bool) -> None:
@@ -242,31 +243,24 @@ def print_advice(out: Console, result: RunResult, verbose: bool) -> None:
     bugs = [error for error in result.client_errors if error.is_mistake and error.place not in result.reason]
     for error in bugs[:3]:
         operations = counted(error.count, f"{error.f} operation")
-        _print_line(out, f"bug in the client: {operations} ended with {error.text}", "yellow")
+        print_line(out, f"bug in the client: {operations} ended with {error.text}", "yellow")
     has_cause = any(finding.explanation and finding.explanation.cause for finding in result.findings[:1])
     if verbose or not is_advice_optional(result.question, has_cause):
-        _print_line(out, result.question, "yellow")
+        print_line(out, result.question, "yellow")
     for note in notes_on_client(result):
-        _print_line(out, f"note: {note}")
+        print_line(out, f"note: {note}")
 
 
 def _print_notes(out: Console, result: RunResult, verbose: bool) -> None:
     """Print the notes. Those that differ only in numbers, such as the crashes of several replicas, share a line."""
-    notes_by_kind: dict[str, list[str]] = {}
-    for note in result.notes:
-        if note not in result.reason and note not in announced and (verbose or not is_timing_note(note)):
-            notes_by_kind.setdefault(re.sub(r"\d+", "", note), []).append(note)
-    for first, *others in notes_by_kind.values():
+    notes = (
+        note
+        for note in result.notes
+        if note not in result.reason and note not in announced and (verbose or not is_timing_note(note))
+    )
+    for first, *others in grouped(notes, partial(re.sub, r"\d+", "")).values():
         similar = f" (and {counted(len(others), 'similar note')})" if others else ""
-        _print_line(out, f"note: {first}{similar}")
-
-
-def _first_of_each_anomaly(findings: list[Finding]) -> list[Finding]:
-    """Keep one finding of each kind. All nodes run the same program, so further findings mostly repeat the first."""
-    first_by_anomaly: dict[str, Finding] = {}
-    for finding in findings:
-        first_by_anomaly.setdefault(finding.anomaly, finding)
-    return list(first_by_anomaly.values())
+        print_line(out, f"note: {first}{similar}")
 
 
 def _findings_to_print(findings: list[Finding]) -> list[Finding]:
@@ -293,17 +287,12 @@ def _findings_to_print(findings: list[Finding]) -> list[Finding]:
 
 def _print_errors(out: Console, result: RunResult) -> None:
     """Print the most frequent errors of operations, except exceptions from the client's own code."""
-    kinds: Counter[tuple[str, str, bool]] = Counter()
-    texts: dict[tuple[str, str, bool], str] = {}
-    for error in result.client_errors:
-        if not error.is_mistake:
-            kind = error.error, error.place, error.while_connecting
-            kinds[kind] += error.count
-            texts.setdefault(kind, error.text)
-    if kinds:
-        named = "; ".join(f"{count:,} {texts[kind]}" for kind, count in kinds.most_common(4))
+    errors = (error for error in result.client_errors if not error.is_mistake)
+    errors_by_kind = grouped(errors, attrgetter("error", "place", "while_connecting"))
+    if kinds := Counter({kind: sum(error.count for error in same) for kind, same in errors_by_kind.items()}):
+        named = "; ".join(f"{count:,} {errors_by_kind[kind][0].text}" for kind, count in kinds.most_common(4))
         more = f"; and {counted(len(kinds) - 4, 'more kind')}" if len(kinds) > 4 else ""
-        _print_line(out, f"operations ended with errors: {named}{more}", "dim")
+        print_line(out, f"operations ended with errors: {named}{more}", "dim")
 
 
 def _print_fault_figures(out: Console, result: RunResult) -> None:
@@ -322,4 +311,4 @@ def _print_fault_figures(out: Console, result: RunResult) -> None:
     lines = [(fault, fault.packets_sentence) for fault in with_packets[:3]]
     lines += [(fault, fault.detail) for fault in with_figures[:3]]
     for fault, evidence in lines:
-        _print_line(out, f"{fault.fault} {fault.description}: {evidence}")
+        print_line(out, f"{fault.fault} {fault.description}: {evidence}")
