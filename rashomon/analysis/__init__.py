@@ -9,7 +9,6 @@
     saved_runs.py      finds the run directories
     stack_trace.py     the lines of a log around the error of a crash
     availability.py    how long writes and reads failed, and their latency
-    matrix.py          the consistency reports of all systems in one table
     isolation.py       the commits and anomalies at each level of an SQL cluster
     sentences.py       the opening paragraphs
     page.py            renders the HTML

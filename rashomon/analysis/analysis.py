@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -27,6 +27,7 @@ from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import Run, SearchState
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.outcome import Tally
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
@@ -85,10 +86,10 @@ class Analysis:
     systems: list[SystemAnalysis]
     findings: list[AnalyzedFinding]
     secrets: Secrets
-    has_setup: bool
-    """False if it was built from the saved search alone."""
     sample: RunResult | None
     """The result of any run, for the date and the machine."""
+    has_setup: bool = False
+    """False if it was built from the saved search alone."""
     remarks: Sequence[str] = ()
     """Sentences about the search that readers need before they trust its results."""
     untried: Sequence[str] = ()
@@ -116,10 +117,8 @@ class Analysis:
 def analyze_search(search: Search, directory: Path, remarks: Sequence[str], untried: Sequence[str]) -> Analysis:
     """Return the analysis of a search that this process has executed."""
     setups, secrets = describe_systems(search)
-    analysis = _analyze(search.state, directory, dict(enumerate(setups)), secrets, has_setup=True)
-    analysis.remarks = remarks
-    analysis.untried = untried
-    return analysis
+    analysis = _analyze(search.state, directory, dict(enumerate(setups)), secrets)
+    return replace(analysis, has_setup=True, remarks=remarks, untried=untried)
 
 
 def analyze_saved_search(state: SearchState, directory: Path) -> Analysis:
@@ -128,12 +127,10 @@ def analyze_saved_search(state: SearchState, directory: Path) -> Analysis:
     for finding in (*state.findings, *(earlier.finding for earlier in state.earlier_findings)):
         name_by_subject.setdefault(finding.subject, finding.best.choice.system)
     setups = {subject: TestedSystem(name) for subject, name in sorted(name_by_subject.items())}
-    return _analyze(state, directory, setups, Secrets(), has_setup=False)
+    return _analyze(state, directory, setups, Secrets())
 
 
-def _analyze(
-    state: SearchState, directory: Path, setups: dict[int, TestedSystem], secrets: Secrets, has_setup: bool
-) -> Analysis:
+def _analyze(state: SearchState, directory: Path, setups: dict[int, TestedSystem], secrets: Secrets) -> Analysis:
     findings = analyze_findings(state, directory, _MAX_PROOFS)
     systems = []
     for subject, setup in setups.items():
@@ -142,17 +139,25 @@ def _analyze(
         own = [finding for finding in findings if finding.saved.subject == subject]
         for finding in own:
             _complete(finding, setup, table, directory, secrets)
-        availability = measure_availability(state, subject, directory, len(setups))
-        tally = state.tally(subject, setup.name)
-        patterns = _tried_patterns(runs, state)
         paths = filter(None, (find_run(directory, run.folder) for run in runs))
         results = [read_results(path, []) for path in paths]
         if latest := next((result for result in reversed(results) if result.checks), None):
             setup.stored = read_setup(latest, setup.file_name, secrets)
-        levels, accepted = table_of_levels(results), summarize_accepted(accepted_damage(state, subject))
-        systems.append(SystemAnalysis(setup, results, tally, table, availability, own, patterns, levels, accepted))
+        systems.append(
+            SystemAnalysis(
+                setup,
+                results,
+                state.tally(subject, setup.name),
+                table,
+                measure_availability(state, subject, directory, len(setups)),
+                own,
+                _tried_patterns(runs, state),
+                table_of_levels(results),
+                summarize_accepted(accepted_damage(state, subject)),
+            )
+        )
     sample = next((system.results[-1] for system in systems if system.results), None)
-    return Analysis(directory, state, systems, findings, secrets, has_setup, sample)
+    return Analysis(directory, state, systems, findings, secrets, sample)
 
 
 def _complete(
@@ -182,11 +187,13 @@ def finding_labels(run: Run, state: SearchState) -> list[str]:
 
 
 def _tried_patterns(runs: Sequence[Run], state: SearchState) -> list[TriedPattern]:
-    pattern_by_faults: dict[str, TriedPattern] = {}
-    for run in (run for run in runs if run.purpose not in _REPEATS):
-        case = split_case(run.case)
-        pattern = pattern_by_faults.setdefault(case.faults, TriedPattern(case.faults, [], Counter(), []))
-        pattern.verdicts[run.verdict] += 1
-        pattern.workloads[:] = dict.fromkeys([*pattern.workloads, case.workload])
-        pattern.findings[:] = dict.fromkeys([*pattern.findings, *finding_labels(run, state)])
-    return list(pattern_by_faults.values())
+    first_tries = (run for run in runs if run.purpose not in _REPEATS)
+    return [
+        TriedPattern(
+            faults,
+            list(dict.fromkeys(split_case(run.case).workload for run in same)),
+            Counter(run.verdict for run in same),
+            list(dict.fromkeys(label for run in same for label in finding_labels(run, state))),
+        )
+        for faults, same in grouped(first_tries, lambda run: split_case(run.case).faults).items()
+    ]

@@ -148,11 +148,17 @@ def _from_state(label: str, saved: RealFinding, index: int | None) -> AnalyzedFi
     headline = (
         lines[0].rstrip(".") if saved.is_final and lines else capitalize(", ".join(saved.anomalies) or "violation")
     )
-    finding = AnalyzedFinding(label, saved, f"{headline} ({saved.cause})" if saved.cause else headline, lines, index)
-    finding.pattern = saved.best.choice.faults_name
-    finding.steps = [_describe_start(saved), f"Inject these faults: {finding.pattern or 'none'}."]
-    finding.design = _describe_design(saved)
-    return finding
+    pattern = saved.best.choice.faults_name
+    return AnalyzedFinding(
+        label,
+        saved,
+        f"{headline} ({saved.cause})" if saved.cause else headline,
+        lines,
+        index,
+        pattern=pattern,
+        steps=[_describe_start(saved), f"Inject these faults: {pattern or 'none'}."],
+        design=_describe_design(saved),
+    )
 
 
 def _describe_design(saved: RealFinding) -> str:

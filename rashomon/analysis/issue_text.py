@@ -8,7 +8,6 @@ from dataclasses import replace
 from rashomon.analysis.analysis import Analysis
 from rashomon.analysis.findings import AnalyzedFinding
 from rashomon.analysis.sentences import opening_paragraphs
-from rashomon.harness.diagnosis.consistency import ConsistencyTable
 from rashomon.harness.report.job_summary import JobSummary, SectionPart, SummaryRow, SummarySection
 from rashomon.harness.text import capitalize
 
@@ -34,7 +33,16 @@ def issue_text(analysis: Analysis, summary: JobSummary, commands: dict[int, str]
         title=hide(summary.title),
         lead=[hide(str(paragraph)) for paragraph in opening_paragraphs(analysis)],
         rows=[SummaryRow(list(map(hide, row.cells)), row.as_expected) for row in summary.rows],
-        consistency=[_hide_in_table(table, analysis) for table in summary.consistency],
+        consistency=[
+            replace(
+                table,
+                system=hide(table.system),
+                answer=hide(table.answer),
+                advice=tuple(map(hide, table.advice)),
+                notes=tuple(map(hide, table.notes)),
+            )
+            for table in summary.consistency
+        ],
         notes=list(map(hide, [*summary.notes, *(f"Limit of the method: {limit}" for limit in analysis.limits)])),
         sections=[
             section._replace(
@@ -45,12 +53,6 @@ def issue_text(analysis: Analysis, summary: JobSummary, commands: dict[int, str]
             for section in sections
         ],
     )
-
-
-def _hide_in_table(table: ConsistencyTable, analysis: Analysis) -> ConsistencyTable:
-    hide = analysis.secrets.hide
-    advice, notes = (tuple(map(hide, sentences)) for sentences in (table.advice, table.notes))
-    return replace(table, system=hide(table.system), answer=hide(table.answer), advice=advice, notes=notes)
 
 
 def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterator[SectionPart]:

@@ -33,7 +33,7 @@ _secrets: ContextVar[Secrets] = ContextVar("secrets")
 
 
 def analysis_script() -> Markup:
-    return Markup(_static("analysis.js"))
+    return _static("analysis.js")
 
 
 def is_analysis_of(page: str, state: SearchState) -> bool:
@@ -57,8 +57,7 @@ def analysis_page(analysis: Analysis) -> str:
     values = {
         "policy": Markup(policy(analysis_script())),
         "script": analysis_script(),
-        "style": style("base.css", "report.css", "proof.css", "diagram.css", "flows.css")
-        + Markup(_static("analysis.css")),
+        "style": style("base.css", "report.css", "proof.css", "diagram.css", "flows.css") + _static("analysis.css"),
         "analysis": analysis,
         "title": title_of(analysis),
         "paragraphs": opening_paragraphs(analysis),
@@ -81,17 +80,18 @@ def _hide(value: Any) -> Any:
     return visible(_secrets.get().hide(value)) if isinstance(value, str) and not isinstance(value, Markup) else value
 
 
-def _sentence(text: str) -> Markup:
-    return sentence(_hide(text))
-
-
 @cache
 def _environment() -> Environment:
     """Return an environment with the templates of a run's report, which hides secrets in every value that it prints."""
     base = environment()
     assert base.loader is not None
     overlay = base.overlay(loader=ChoiceLoader([FileSystemLoader(_HERE / "templates"), base.loader]), finalize=_hide)
-    overlay.filters = {**base.filters, "sentence": _sentence, "capitalized": capitalize, "short_time": _short_time}
+    overlay.filters = {
+        **base.filters,
+        "sentence": lambda text: sentence(_hide(text)),
+        "capitalized": capitalize,
+        "short_time": _short_time,
+    }
     overlay.globals = {
         **base.globals,
         "circumstances": circumstances,
@@ -115,5 +115,5 @@ def _short_time(seconds: float) -> str:
     return f"{seconds * 1000:.{1 if seconds < 0.01 else 0}f} ms"
 
 
-def _static(name: str) -> str:
-    return (_HERE / "static" / name).read_text("utf-8")
+def _static(name: str) -> Markup:
+    return Markup((_HERE / "static" / name).read_text("utf-8"))

@@ -12,6 +12,7 @@ from rashomon.analysis.isolation import level_sentences
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.cell_evidence import faults_in_plural
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, in_order
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.text import capitalize, counted, join_names
 
 _MAX_FINDINGS = 8
@@ -41,11 +42,10 @@ def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
         return f"`{system.setup.name}`" if len(analysis.systems) > 1 else ""
 
     paragraphs = [Paragraph(" ".join(_describe_search(analysis)))]
-    names_by_version: dict[str, list[str]] = {}
-    for system in (system for system in analysis.systems if system.setup.stored.version):
-        names_by_version.setdefault(system.setup.stored.version, []).append(name_of(system))
-    for version, names in names_by_version.items():
-        paragraphs.append(Paragraph(f"Version{f' of {join_names(names)}' if names[0] else ''}: {version}."))
+    for version, systems in grouped(analysis.systems, lambda system: system.setup.stored.version).items():
+        if version:
+            names = join_names(list(map(name_of, systems)))
+            paragraphs.append(Paragraph(f"Version{names and ' of '}{names}: {version}."))
     for finding in analysis.findings[:_MAX_FINDINGS]:
         paragraphs.append(Paragraph(_describe_finding(finding, name_of(analysis.system_of(finding))), finding))
     if (more := len(analysis.findings) - _MAX_FINDINGS) > 0:
@@ -55,8 +55,7 @@ def opening_paragraphs(analysis: Analysis) -> list[Paragraph]:
         if system.levels:
             opening = f"The isolation levels of {name_of(system)}:" if name_of(system) else ""
             paragraphs += map(Paragraph, [opening, *level_sentences(system.levels)])
-    differences = [f"whether {name} {circumstances(kinds)}" for name, kinds in _differences(analysis).items()]
-    if differences:
+    if differences := [f"whether {name} {circumstances(kinds)}" for name, kinds in _differences(analysis).items()]:
         paragraphs.append(Paragraph(f"The results differ in {'; and in '.join(differences)}."))
     return [paragraph for paragraph in paragraphs if paragraph.text]
 

@@ -65,7 +65,7 @@ def describe_systems(search: Search) -> tuple[list[TestedSystem], Secrets]:
     secrets = Secrets()
     learn_secrets(names=[subject.short_name for subject in search.subjects])
     files = [_learn_secrets(search, number, secrets) for number in range(len(search.plans))]
-    return [_describe(search, number, files[number]) for number in range(len(search.plans))], secrets
+    return [_describe(search, number, own) for number, own in enumerate(files)], secrets
 
 
 def _learn_secrets(search: Search, number: int, secrets: Secrets) -> list[NamedFile]:
@@ -99,18 +99,23 @@ def _describe(search: Search, number: int, files: Sequence[NamedFile]) -> Tested
     skipped: dict[str, list[str]] = {}
     for pattern, reason in plan.reason_by_skipped_pattern.items():
         skipped.setdefault(without_requirements(reason), []).append(plan.describe(pattern))
-    untried = [plan.describe(pattern) for owner, pattern in search.patterns.untried_patterns() if owner == number]
-    tested = TestedSystem(subject.name, is_builtin=subject.is_builtin, files=files, untried_patterns=untried)
-    tested.patterns_by_skip_reason = skipped
-    tested.limits = list(_limits(plan))
-    tested.design_by_finding = {
-        index: sentence
-        for index, finding in search.state.distinct_findings().items()
-        if finding.subject == number and finding.guarantee == READS_CURRENT
-        if (sentence := suggest_eventual_consistency(subject.case(finding.best.choice), finding.anomalies))
-    }
-    tested.file_name = subject.description_file.name if subject.description_file else ""
-    return tested
+    return TestedSystem(
+        subject.name,
+        is_builtin=subject.is_builtin,
+        file_name=subject.description_file.name if subject.description_file else "",
+        files=files,
+        untried_patterns=[
+            plan.describe(pattern) for owner, pattern in search.patterns.untried_patterns() if owner == number
+        ],
+        patterns_by_skip_reason=skipped,
+        limits=list(_limits(plan)),
+        design_by_finding={
+            index: sentence
+            for index, finding in search.state.distinct_findings().items()
+            if finding.subject == number and finding.guarantee == READS_CURRENT
+            if (sentence := suggest_eventual_consistency(subject.case(finding.best.choice), finding.anomalies))
+        },
+    )
 
 
 def _limits(plan: Plan) -> Iterator[str]:

@@ -19,13 +19,13 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.files import write_atomically
 from rashomon.harness.report import ensure_index, write_index
 from rashomon.harness.report.comparison.page import (
-    ComparedRun,
     RunComparison,
     compare_runs,
     comparison_page,
-    read_compared_run,
 )
+from rashomon.harness.report.comparison.run import ComparedRun, read_compared_run
 from rashomon.harness.report.index import COMPARISON
+from rashomon.harness.report.run_directory import FILES_OF_A_RUN
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.text import capitalize
@@ -65,7 +65,7 @@ def compare_command(runs: tuple[Path, ...], systems: tuple[str, ...], results: P
     if len(runs) != 2 or systems:
         raise BadInput("name either two run directories, or one campaign with a scenario")
     for directory in runs:
-        if not any((directory / name).is_file() for name in ("run.yaml", "history.jsonl", "results.json")):
+        if not any((directory / name).is_file() for name in FILES_OF_A_RUN):
             raise BadInput(f"{directory}: is not a run directory: name two run directories, such as results/latest")
     _compare(out, (runs[0], runs[1]), results / COMPARISON)
 
@@ -93,14 +93,12 @@ def compare_systems(
     for case, directory in zip(cases, directories, strict=True):
         run(case, directory, NoProgress(), interrupt)
     assert cases[0].scenario is not None
-    title = cases[0].scenario.name
-    _compare(out, directories, directories[0].parent / COMPARISON, capitalize(title))
+    _compare(out, directories, directories[0].parent / COMPARISON, capitalize(cases[0].scenario.name))
     write_index(directories[0].parent)
 
 
 def _compare(out: Console, directories: tuple[Path, Path], page: Path, title: str = "") -> None:
     runs = read_compared_run(directories[0]), read_compared_run(directories[1])
-    title = title or " and ".join(dict.fromkeys(compared.name for compared in runs))
     print_comparison(out, runs)
     page.parent.mkdir(parents=True, exist_ok=True)
     out.print(f"\nIn a browser: {write_atomically(page, comparison_page(title, runs, page.parent))}", soft_wrap=True)

@@ -144,8 +144,7 @@ def measure(variant: Variant, function: str, replicas: int, ocean_ms: float) -> 
 
 
 def _table(rows: Rows) -> Table:
-    table = plain_table()
-    table.add_column("protocol")
+    table = plain_table("protocol")
     for function in FUNCTIONS:
         for title in _TITLE_BY_FIELD.values():
             table.add_column(title.format(function), justify="right", no_wrap=True)

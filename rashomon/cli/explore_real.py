@@ -40,13 +40,13 @@ from rashomon.cli.output.real_coverage import (
 from rashomon.cli.output.real_findings import FindingPrinter, describe_example, repeat_command
 from rashomon.cli.output.real_progress import describe_failures
 from rashomon.cli.output.real_runs import SearchPrinter
-from rashomon.cli.output.terminal import console, print_indented, print_plain
+from rashomon.cli.output.terminal import console, print_line, print_plain
 from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.diagnosis.acceptance.entries import narrowest_entries, summarize_accepted
-from rashomon.harness.diagnosis.consistency import ConsistencyTable, consistency_as_json
+from rashomon.harness.diagnosis.consistency import consistency_as_json
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.accepted import accepted_damage
@@ -60,6 +60,7 @@ from rashomon.harness.explore.real.state import RealFinding
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, make_subjects
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.outcome import CommandOutcome, Tally
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.report.run_directory import read_results
@@ -147,12 +148,18 @@ def explore_real(
                         f"[bold red]{describe_failures(failures)}[/]: fix that first. If the system is a single server, "
                         "use a campaign with `replicas: 1`."
                     )
-                _save_headlines(search, directory)
+                for finding in search.state.findings:
+                    finding.headline = headline_of(finding)
+                save_state(directory, search.state, search.subjects)
             finally:
                 outcome = search.outcome(interrupt.is_set(), EXIT_RUN_FAILED if failures else 0)
                 fields.update(_json_fields(search), campaign=first.campaign, verdict=outcome.verdict)
                 fields.update(directory=str(directory), resume_notes=notes, interrupted=interrupt.is_set())
-                tables = _consistency_tables(search)
+                tables = [
+                    table
+                    for number, plan in enumerate(search.plans)
+                    if (table := table_of_search(search.state, number, plan.subject.name))
+                ]
                 fields["consistency"] = consistency_as_json(tables)
     remarks = [*_describe_regressions(search, runs_before), *_describe_doubts(search)]
     remarks += [sentence for plan in search.plans for sentence in describe_changed_values(plan)]
@@ -196,8 +203,7 @@ def explore_real(
         [*outcome.describe_set_aside(), *remarks],
         [*untried_lines, *printer.notes],
     )
-    for sentence in levels:
-        print_plain(out, sentence)
+    print_plain(out, *levels)
     code = publish_exploration(summary, outcome, directory, first.campaign, fields, markdown)
     if outcome.verdict == "violation" and not _needs_real_time(search):
         from rashomon.cli.explore_servers import offer_virtual_time  # imports the simulation
@@ -215,15 +221,11 @@ def _needs_real_time(search: Search) -> bool:
     return bool(choices) and all(choice.has_partial_writes or choice.ballast_mib for choice in choices)
 
 
-def _consistency_tables(search: Search) -> list[ConsistencyTable]:
-    tables = (table_of_search(search.state, number, plan.subject.name) for number, plan in enumerate(search.plans))
-    return list(filter(None, tables))
-
-
 def _check_clients_after(out: Console, search: Search, results: Path) -> dict[str, str]:
     """Check the clients that could have caused a finding. Return the bug of each faulty client by its system."""
-    findings = [finding for finding in search.state.findings if Path(finding.folder).is_dir()]
-    runs = [read_results(Path(finding.folder), []) for finding in findings]
+    runs = [
+        read_results(directory, []) for finding in search.state.findings if (directory := Path(finding.folder)).is_dir()
+    ]
     cases = [case for plan in search.plans for case in plan.subject.cases]
     with interruptible() as interrupt:
         return PrintedClientCheck(out, results, interrupt).check_after(runs, cases)
@@ -365,15 +367,12 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
         if subject.workloads:
             parts += [", ".join(subject.workloads), faults]
         out.print(f"  {subject.name}: {'; '.join(parts)}", markup=False)
-        for reason in dict.fromkeys(plan.reason_by_skipped_pattern.values()):
-            patterns = ", ".join(
-                plan.describe(pattern) for pattern, why in plan.reason_by_skipped_pattern.items() if why == reason
-            )
-            print_indented(
-                out, f"  [dim]skipped: {escape(patterns)} ({escape(without_requirements(reason))})[/]", "    "
-            )
+        reasons = plan.reason_by_skipped_pattern
+        for reason, patterns in grouped(reasons, reasons.__getitem__).items():
+            skipped = ", ".join(map(plan.describe, patterns))
+            print_line(out, f"skipped: {skipped} ({without_requirements(reason)})", "dim", "  ")
         if problem := search.points.why_unavailable(number):
-            print_indented(out, f"  [dim]skipped: crash points ({escape(problem)})[/]", "    ")
+            print_line(out, f"skipped: crash points ({problem})", "dim", "  ")
 
 
 def _describe_untried(search: Search) -> Iterator[str]:
@@ -420,12 +419,6 @@ def _print_resumption(out: Console, search: Search, directory: Path) -> None:
         out.print("The next invocation starts a new search.")
 
 
-def _save_headlines(search: Search, directory: Path) -> None:
-    for finding in search.state.findings:
-        finding.headline = headline_of(finding)
-    save_state(directory, search.state, search.subjects)
-
-
 def _finding_section(heading: str, lines: list[str], finding: RealFinding, tally: Tally) -> SummarySection:
     is_expected = tally.as_expected or tally.expectation.is_met("violation", finding.anomalies)
     return SummarySection(heading, lines, is_expected, tally.name, is_finding=True)
@@ -436,8 +429,13 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
     state = search.state
     summary = JobSummary(title, ("System", "Verdict", "Runs", "Valid runs", "Anomalies"))
     for tally in tallies:
-        verdict = verdict_text(tally.verdict, tally.as_expected, str(tally.expectation))
-        cells = tally.name, verdict, f"{tally.runs:,}", f"{tally.counts['valid']:,}", ", ".join(tally.anomalies)
+        cells = (
+            tally.name,
+            verdict_text(tally),
+            f"{tally.runs:,}",
+            f"{tally.counts['valid']:,}",
+            ", ".join(tally.anomalies),
+        )
         summary.rows.append(SummaryRow(cells, tally.as_expected))
         summary.notes += [f"{tally.name}: {tally.reason}"] if tally.verdict == "unknown" else []
     for number in state.worst_first():
@@ -451,17 +449,15 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
         lines += filter(None, [narrowest_entries(finding.behaviors)])
         lines.append(f"run again: {repeat_command(search, number, directory, campaign)}")
         heading = f"Finding {number + 1}: {headline_of(finding)}"
-        tally = tallies[finding.subject]
-        summary.sections.append(_finding_section(heading, lines, finding, tally))
+        summary.sections.append(_finding_section(heading, lines, finding, tallies[finding.subject]))
     for earlier in (earlier for earlier in state.earlier_findings if earlier.is_pending):
-        finding, tally = earlier.finding, tallies[earlier.finding.subject]
+        finding = earlier.finding
         lines = [describe_recheck(earlier), *stored_proof(finding.folder, finding.sentence, finding.proof)]
         lines.append(f"run again: {shlex.join(['rashomon', 'explore', campaign_name(campaign)])}")
         heading = f"Earlier finding {earlier.number + 1}: {', '.join(finding.anomalies)}"
-        summary.sections.append(_finding_section(heading, lines, finding, tally))
+        summary.sections.append(_finding_section(heading, lines, finding, tallies[finding.subject]))
     for number, tally in enumerate(tallies):
-        damage = accepted_damage(state, number)
-        for entry in dict.fromkeys(item.entry for item in damage):
-            lines = summarize_accepted(item for item in damage if item.entry == entry)
+        for entry, damage in grouped(accepted_damage(state, number), lambda item: item.entry).items():
+            lines = summarize_accepted(damage)
             summary.sections.append(SummarySection(f"Accepted: {entry}", lines, True, tally.name, is_finding=True))
     return summary

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import click
-from rich.console import Console, Group, JustifyMethod, RenderableType
+from rich.console import Console, Group, RenderableType
 from rich.markup import escape
 from rich.padding import Padding
 from rich.table import Table
@@ -24,7 +24,7 @@ from rashomon.cli.options import (
     interruptible,
     select_cases,
 )
-from rashomon.cli.output.ci import announce_exploration, forget_removed_explorations, publish_exploration
+from rashomon.cli.output.ci import announce_exploration, forget_removed_explorations, publish_exploration, tally_cell
 from rashomon.cli.output.consistency import print_consistency
 from rashomon.cli.output.explore_summary import (
     CASE_COLUMNS,
@@ -40,7 +40,6 @@ from rashomon.cli.output.terminal import (
     plain_table,
     print_finding,
     print_plain,
-    verdict_cell,
 )
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import SEARCH_STATE, Overrides, load_campaign
@@ -206,8 +205,7 @@ def explore_campaign(
         save()
 
     failure: RunFailed | None = None
-    display = LiveDisplay(out, lambda: live_view(exploration), lambda: format_progress(exploration))
-    with display:
+    with LiveDisplay(out, lambda: live_view(exploration), lambda: format_progress(exploration)) as display:
         try:
             exploration.run(interrupt, on_found, on_progress)
         except RunFailed as error:  # save the summary before raising the error
@@ -282,8 +280,7 @@ def _total(cases: Sequence[CaseResult]) -> Coverage:
 def describe_coverage(coverage: Coverage) -> list[str]:
     """Summarize what the runs exercised in a few lines, such as `hit leader: kill 3, pause 1` and `messages sent 9,120`."""
     lines = []
-    roles = [f"{role}: {_format_counts(faults)}" for role, faults in coverage.rows("roles").items()]
-    if roles:
+    if roles := [f"{role}: {_format_counts(faults)}" for role, faults in coverage.rows("roles").items()]:
         lines.append("hit " + "; ".join(roles))
     messages = coverage.rows("messages").values()
     deliveries = {label: sum(row.get(name, 0) for row in messages) for name, label in _LABELS_BY_DELIVERY.items()}
@@ -316,8 +313,7 @@ def _print_findings(out: Console, findings: Sequence[DistinctFinding]) -> None:
         if divergence := findings[0].divergence:
             out.print(f"    [yellow]not replayable[/]: {escape(divergence)}", soft_wrap=True)
             return
-        print_plain(out, f"    repeat: {replay_command(directory)}")
-        print_plain(out, f"    shrink: {shrink_command(directory)}")
+        print_plain(out, f"    repeat: {replay_command(directory)}", f"    shrink: {shrink_command(directory)}")
 
 
 def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
@@ -369,8 +365,7 @@ def _print_verdicts(out: Console, cases: Sequence[CaseResult]) -> None:
     table = _table(*map(str.lower, CASE_COLUMNS))
     for case in cases:
         name, _, *figures = map(escape, case_cells(case))
-        tally = case.tally
-        table.add_row(name, verdict_cell(tally.verdict, tally.as_expected, str(tally.expectation)), *figures)
+        table.add_row(name, tally_cell(case.tally), *figures)
     out.print(table)
 
 
@@ -385,9 +380,9 @@ def _print_counts(out: Console, title: str, rows: dict[str, dict[str, int]], col
 
 
 def _table(first: str, *others: str) -> Table:
-    table = plain_table()
-    table.add_column(first)
+    table = plain_table(first)
     for column in others:
-        justify: JustifyMethod = "left" if column in ("verdict", "reason") else "right"
-        table.add_column(column, justify=justify, no_wrap=column == "verdict")
+        table.add_column(
+            column, justify="left" if column in ("verdict", "reason") else "right", no_wrap=column == "verdict"
+        )
     return table

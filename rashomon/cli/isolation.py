@@ -269,8 +269,7 @@ def _find_system(name: str) -> ExternalSystem:
 
 def _print(out: Console, levels: Sequence[LevelResult], not_possible: Mapping[str, str]) -> None:
     tested = [level for level in levels if level.found]
-    table = plain_table()
-    table.add_column("")
+    table = plain_table("")
     for level in tested:
         table.add_column(escape(level.name or "the only level"), max_width=12)
     for anomaly in ANOMALIES:

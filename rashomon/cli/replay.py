@@ -256,13 +256,9 @@ def _print_limits(out: Console, directory: Path, spec: RunSpec) -> None:
             f"[dim]{messages} lost, delayed or duplicated message{'s' if messages > 1 else ''} cannot be reproduced on real "
             "replicas. Only the faults and operations are repeated.[/]"
         )
-    if _only_invariants_were_broken(directory):
+    finders = {check.checker for check in read_results(directory, []).checks if check.findings}
+    if finders == {ReportedViolations.name}:
         out.print(
             "[dim]The finding came from the internal state of simulated replicas. On real replicas, only the results "
             "that clients receive are checked.[/]"
         )
-
-
-def _only_invariants_were_broken(directory: Path) -> bool:
-    finders = {check.checker for check in read_results(directory, []).checks if check.findings}
-    return finders == {ReportedViolations.name}

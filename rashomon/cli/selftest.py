@@ -125,7 +125,6 @@ def selftest_command(
         return
     with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, parallel_jobs):
         budget = ExplorationBudget(RUNS if runs is None and minutes is None else runs, minutes)
-        seconds = SHRINK_SECONDS if shrink else 0.0
         _, code = selftest_simulated(
             chosen,
             budget,
@@ -134,7 +133,7 @@ def selftest_command(
             jobs=parallel_jobs,
             executor=workers,
             first_seed=seed,
-            shrink_seconds=seconds,
+            shrink_seconds=SHRINK_SECONDS if shrink else 0.0,
         )
     sys.exit(code)
 
@@ -259,9 +258,8 @@ def _print_finding(out: Console, case: Case, result: CaseResult, finding: Distin
         lines = split_finding(*finding.kind, finding.sentence)
         label = f"[bold red]{FALSE_ALARM}[/] {title}, seed {finding.seed}: {escape(lines.qualified_label)}"
         print_finding(out, label, lines, "  ")
-        if finding.directory is not None:
-            print_plain(out, f"    repeat: {replay_command(finding.directory)}")
-            print_plain(out, f"    shrink: {shrink_command(finding.directory)}")
+        if directory := finding.directory:
+            print_plain(out, f"    repeat: {replay_command(directory)}", f"    shrink: {shrink_command(directory)}")
     if finding.problem:
         out.print(f"    [yellow]{escape(finding.problem)}[/]")
 

@@ -199,7 +199,11 @@ def shrink_and_print(
     if max_operations is not None and not shrunk.minimal and shrunk.after.operations > max_operations:
         raise out_of_time_error(interrupt.is_set(), f"when the run still had {shrunk.after.operations:,} operations")
     print_sizes(out, shrunk)
-    result = _save(shrunk, results)
+    steps = list(map(str, narrate_shrunk_run(shrunk)))
+    finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
+    result = _save(shrunk, [*steps, "", finding.headline, *(f"  {detail}" for detail in finding.details)], results)
+    print_plain(out, "", *steps, "")
+    print_finding(out, f"[bold red]{escape(finding.qualified_label)}[/]", finding)
     _print_explanation(out, shrunk, result)
     return shrunk, result
 
@@ -238,7 +242,14 @@ def _findings_of_run(
     The stored findings of a long run or a program are used if there are any, because simulating that run would take too
     much time. Any other run is simulated again.
     """
-    operations, findings = _saved_findings(directory)
+    stored = read_results(directory, [])
+    operations = stored.operations.total
+    findings: Sequence[RunFinding] = [
+        RunFinding(FindingKind(check.checker, finding.anomaly), "", finding.prefix_end)
+        for check in stored.checks
+        for finding in check.findings
+        if finding.prefix_end is not None
+    ]
     if findings and (operations >= _LONG_RUN_OPERATIONS or spec.cluster_kind.simulates_executables):
         return operations, findings
     budget = ShrinkBudget(limit_seconds / 2 + EXTRA_SECONDS, None, is_cancelled)
@@ -247,17 +258,6 @@ def _findings_of_run(
     if is_cancelled() or (not findings and budget.is_used_up(0.5)):
         raise out_of_time_error(is_cancelled(), "before the run was simulated")
     return len(simulated.events) // 2, findings
-
-
-def _saved_findings(directory: Path) -> tuple[int, Sequence[RunFinding]]:
-    """Read the number of operations and the findings from `results.json`. A missing or damaged file yields no findings."""
-    result = read_results(directory, [])
-    return result.operations.total, [
-        RunFinding(FindingKind(check.checker, finding.anomaly), "", finding.prefix_end)
-        for check in result.checks
-        for finding in check.findings
-        if finding.prefix_end is not None
-    ]
 
 
 def _choose_kind(
@@ -289,9 +289,9 @@ def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
         if name == "messages" and shrunk.spec.cluster_kind.runs_servers:
             continue
         before, after = getattr(shrunk.before, name), getattr(shrunk.after, name)
-        out.print(f"  {_size_title(name):<16}{before:>8g} -> {after:g}", highlight=False)
+        out.print(f"  {_size_title(name):<16}{before:>8g} -> {after:g}")
     end = "nothing more can be removed" if shrunk.minimal else "ended early: a smaller run may exist"
-    out.print(f"  [dim]{shrunk.attempts} runs tried; {end}[/]", highlight=False)
+    out.print(f"  [dim]{shrunk.attempts} runs tried; {end}[/]")
     if shrunk.spec.cluster_kind.simulates_executables and shrunk.spec.patient_final_reads:
         out.print("  [dim]the run still ends with final reads, which are not counted here[/]")
     if shrunk.finding.keeps_operations:
@@ -300,7 +300,7 @@ def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
         why = (
             "this result comes from another run with the same faults, because that run shrank further than the original"
         )
-        out.print(f"  [dim]{why} (seed {shrunk.spec.seed})[/]", highlight=False, soft_wrap=True)
+        out.print(f"  [dim]{why} (seed {shrunk.spec.seed})[/]", soft_wrap=True)
 
 
 def narrate_shrunk_run(shrunk: ShrinkResult) -> list[Line]:
@@ -316,18 +316,11 @@ def narrate_shrunk_run(shrunk: ShrinkResult) -> list[Line]:
     return narrate_details(simulated.trace or [], simulated.events, protocol, shrunk.finding.time_ns, explained)
 
 
-def _save(shrunk: ShrinkResult, results: Path) -> RunResult:
+def _save(shrunk: ShrinkResult, lines: Sequence[str], results: Path) -> RunResult:
     """Save the shrunk run like any other run, together with its step-by-step description."""
     name = shrunk.spec.case.removesuffix(SHRUNK)
     spec = shrunk.spec.model_copy(update={"case": name + SHRUNK})
     directory = make_run_directory(results, spec)
-    finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
-    lines = [
-        *map(str, narrate_shrunk_run(shrunk)),
-        "",
-        finding.headline,
-        *(f"  {detail}" for detail in finding.details),
-    ]
     (directory / EXPLANATION_FILE).write_text("\n".join(lines) + "\n", "utf-8")
     simulate_again = from_recording(shrunk.simulated if spec.cluster_kind.simulates_executables else None)
     # The run is small, so complete it even after an interrupt.
@@ -335,21 +328,16 @@ def _save(shrunk: ShrinkResult, results: Path) -> RunResult:
 
 
 def _print_explanation(out: Console, shrunk: ShrinkResult, result: RunResult) -> None:
-    directory = result.directory
-    out.print()
-    print_plain(out, *map(str, narrate_shrunk_run(shrunk)), "")
-    finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
-    print_finding(out, f"[bold red]{escape(finding.qualified_label)}[/]", finding)
     for saved in result.findings:
         if (saved.checker, saved.anomaly) == shrunk.finding.kind:
             print_explanation(out, saved, indent="  ")
             break
     if shrunk.spec.cluster_kind.runs_servers and not result.findings:  # real time did not confirm a crash or a stall
         out.print(f"  [yellow]The shrunk run is {result.verdict}[/]: {escape(result.reason)}")
-    path = shlex.quote(str(directory))
+    path = shlex.quote(str(result.directory))
     repeat = (
         f"Not replayable: {result.divergence}" if result.divergence else f"Repeat exactly:    rashomon replay {path}"
     )
-    print_plain(out, f"\nReport: {directory / 'report.html'}", repeat)
+    print_plain(out, f"\nReport: {result.report}", repeat)
     if not shrunk.spec.cluster_kind.runs_programs:
         print_plain(out, f"On real replicas:  rashomon replay {path} --cluster local --times 5")

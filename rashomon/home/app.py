@@ -92,11 +92,11 @@ class _Site:
             return self._live(
                 overview, entry, [run for run in entries if run.kind == "run" and run.status == "running"]
             )
-        if entry is not None and entry.cases and name != "index.html" and (directory / STATE).is_file():
-            return self._analysis(directory, overview, entry)
         if entry is not None and name != "index.html":
+            if entry.cases and (directory / STATE).is_file():
+                return self._analysis(directory, overview, entry)
             template = "home_exploration.html" if entry.cases else "home_message.html"
-            return self._page(template, overview, entry=entry, title=entry.case or entry.name, message=entry.headline)
+            return _message_page(overview, entry, entry.case or entry.name, entry.headline, template)
         if name == "report.html" or (path and path not in overview.campaigns):
             return None
         page = HomePage(
@@ -118,11 +118,13 @@ class _Site:
             try:
                 page = report_page(read_run_directory(directory))[0]
             except Exception as error:  # the files may contain anything
-                message = (
-                    f"The report cannot be shown, because the files of the run are damaged ({type(error).__name__})."
+                return _message_page(
+                    overview,
+                    entry,
+                    directory.name,
+                    f"The report cannot be shown, because the files of the run are damaged ({type(error).__name__}).",
                 )
-                return self._page("home_message.html", overview, entry=entry, title=directory.name, message=message)
-        return self._with_links(page, overview, entry) if directory != self._root else _html(page)
+        return _with_links(page, overview, entry) if directory != self._root else _html(page)
 
     def _live(self, overview: Overview, entry: ResultEntry, runs: list[ResultEntry]) -> Response:
         """Serve the page of an active run or search, with the state of the first of its `runs`."""
@@ -133,7 +135,6 @@ class _Site:
         page = render_page(
             "home_live.html",
             overview,
-            LocalClock(time.time()),
             policy=policy(script),
             style=style("base.css", "report.css"),
             script=script,
@@ -160,8 +161,8 @@ class _Site:
             message = (
                 f"The analysis cannot be shown, because the files of the search are damaged ({type(error).__name__})."
             )
-            return self._page("home_message.html", overview, entry=entry, title=entry.case, message=message)
-        response = self._with_links(page, overview, entry) if directory != self._root else _html(page)
+            return _message_page(overview, entry, entry.case, message)
+        response = _with_links(page, overview, entry) if directory != self._root else _html(page)
         response.headers["Content-Security-Policy"] = f"sandbox allow-scripts; {policy(analysis_script())}"
         if entry.status == "running":
             response.headers["Refresh"] = "30"
@@ -170,7 +171,7 @@ class _Site:
     def _stored_comparison(self, relative: str) -> Response | None:
         file = find_path(self._root, relative)
         page = _read_page(file) if file else ""
-        return self._with_links(page, self._catalog.overview, None, relative.rpartition("/")[0]) if page else None
+        return _with_links(page, self._catalog.overview, None, relative.rpartition("/")[0]) if page else None
 
     def comparison(self) -> Response:
         overview = self._overview()
@@ -180,30 +181,27 @@ class _Site:
         if len(entries) == len(directories) == 2:
             try:
                 runs = read_compared_run(directories[0]), read_compared_run(directories[1])
-                title = " and ".join(dict.fromkeys(run.name for run in runs))
-                return self._with_links(comparison_page(title, runs, self._root / "-"), overview, None)
+                return _with_links(comparison_page("", runs, self._root / "-"), overview, None)
             except Exception as error:  # the files may contain anything
                 message = f"The files of one of the runs are damaged ({type(error).__name__})."
-        response = self._page("home_message.html", overview, entry=None, title="Nothing to compare", message=message)
+        response = _message_page(overview, None, "Nothing to compare", message)
         response.status_code = 400
         return response
 
-    def _with_links(self, page: str, overview: Overview, entry: ResultEntry | None, campaign: str = "") -> Response:
-        links = render_page(
-            "home_links.html",
-            overview,
-            LocalClock(time.time()),
-            entry=entry,
-            campaign=entry.campaign if entry else campaign,
-        )
-        return _html(with_navigation(page, links))
 
-    def _page(self, template: str, overview: Overview, entry: ResultEntry | None, title: str, message: str) -> Response:
-        values = {"entry": entry, "campaign": entry.campaign if entry else "", "title": title, "message": message}
-        response = _html(render_page(template, overview, LocalClock(time.time()), **values))
-        if entry is not None and entry.status == "running":
-            response.headers["Refresh"] = "2"
-        return response
+def _with_links(page: str, overview: Overview, entry: ResultEntry | None, campaign: str = "") -> Response:
+    links = render_page("home_links.html", overview, entry=entry, campaign=entry.campaign if entry else campaign)
+    return _html(with_navigation(page, links))
+
+
+def _message_page(
+    overview: Overview, entry: ResultEntry | None, title: str, message: str, template: str = "home_message.html"
+) -> Response:
+    campaign = entry.campaign if entry else ""
+    response = _html(render_page(template, overview, entry=entry, campaign=campaign, title=title, message=message))
+    if entry is not None and entry.status == "running":
+        response.headers["Refresh"] = "2"
+    return response
 
 
 def _read_page(file: Path) -> str:

@@ -16,7 +16,7 @@ from rashomon.harness.files import reject_links
 from rashomon.harness.history.values import visible
 from rashomon.harness.report.directory_cache import CachedEntry, DirectoryCache, find_directories
 from rashomon.harness.report.run_directory import FILES_OF_A_RUN
-from rashomon.home.entry import EntryKind, ResultEntry, start_time
+from rashomon.home.entry import ResultEntry, start_time
 from rashomon.home.explorations import EXPLORATION_FILES, read_exploration
 from rashomon.home.overview import Overview
 from rashomon.home.runs import read_run
@@ -89,12 +89,9 @@ def read_entry(root: Path, path: str, main_file: str) -> ResultEntry:
     is_exploration = main_file in EXPLORATION_FILES
     problem = f"{main_file} is damaged, or was written by a newer version."
     try:
-        if _has_links(directory):
-            problem = (
-                "The directory contains a link, a device or a pipe, which a run never creates, so it was not read."
-            )
-        else:
+        if not _has_links(directory):
             return read_exploration(directory / main_file, path) if is_exploration else read_run(directory, path)
+        problem = "The directory contains a link, a device or a pipe, which a run never creates, so it was not read."
     except OSError as error:
         problem = f"The directory cannot be read: {error.strerror}."
     except Exception:  # no content of a single directory may take down the whole page
@@ -103,8 +100,9 @@ def read_entry(root: Path, path: str, main_file: str) -> ResultEntry:
         started = start_time(directory)
     except OSError:
         started = 0.0
-    kind: EntryKind = "exploration" if is_exploration else "run"
-    return ResultEntry(path, started, "damaged", problem, kind, case=visible(directory.name))
+    return ResultEntry(
+        path, started, "damaged", problem, "exploration" if is_exploration else "run", case=visible(directory.name)
+    )
 
 
 def _has_links(directory: Path) -> bool:

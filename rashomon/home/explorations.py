@@ -45,18 +45,18 @@ def _read_simulated(file: Path, path: str) -> ResultEntry:
     stored = json.loads(file.read_text("utf-8", errors="replace"))
     if not isinstance(stored, dict) or not (stored_cases := as_dictionaries(stored.get("cases"))):
         raise ValueError("the exploration has no cases")
-    cases = tuple(map(_simulated_case, stored_cases))
-    entry = ResultEntry(
-        path=path,
-        started=start_time(file.parent, stored.get("started")),
-        status=_verdict(stored.get("verdict")),
-        headline=_headline(cases, as_integer(stored.get("runs")) or 0),
+    return _search_entry(
+        path,
+        start_time(file.parent, stored.get("started")),
+        _verdict(stored.get("verdict")),
+        tuple(map(_simulated_case, stored_cases)),
+        as_integer(stored.get("runs")) or 0,
+        as_number(stored.get("seconds")),
         note=_INTERRUPTED if stored.get("interrupted") is True else "",
         cluster="simulated",
         seed=f"from {as_integer(stored_cases[0].get('first_seed')) or 0}",
         consistency=_stored_tables(stored.get("consistency")),
     )
-    return _with_cases(entry, cases, as_number(stored.get("seconds")))
 
 
 def _stored_tables(stored: object) -> tuple[ConsistencyTable, ...]:
@@ -93,9 +93,17 @@ def _read_real(file: Path, path: str) -> ResultEntry:
     cases = tuple(_real_case(state, subject) for subject in subjects)
     tables = (table_of_search(state, subject, case.case) for subject, case in zip(subjects, cases, strict=True))
     verdict = worst(_verdict(case.status) for case in cases) if cases else "unknown"
-    entry = ResultEntry(path, start_time(file.parent), verdict, _headline(cases, len(state.runs)))
-    entry = replace(entry, cluster="real replicas", seed=str(state.seed), consistency=tuple(filter(None, tables)))
-    return _with_cases(entry, cases, state.seconds)
+    return _search_entry(
+        path,
+        start_time(file.parent),
+        verdict,
+        cases,
+        len(state.runs),
+        state.seconds,
+        cluster="real replicas",
+        seed=str(state.seed),
+        consistency=tuple(filter(None, tables)),
+    )
 
 
 def _real_case(state: SearchState, subject: int) -> ExploredCase:
@@ -117,6 +125,7 @@ def _real_case(state: SearchState, subject: int) -> ExploredCase:
 
 def _read_selftest(file: Path, path: str) -> ResultEntry:
     summary = selftest.read(file)
+    protocols = _list(plain_text(row.protocol) for row in summary.rows)
     cases = tuple(
         ExploredCase(
             case=plain_text(row.title),
@@ -133,10 +142,10 @@ def _read_selftest(file: Path, path: str) -> ResultEntry:
         status="failed" if any(row.problem for row in summary.rows) else worst(row.verdict for row in summary.rows),
         headline=selftest.summarize(summary.rows),
         kind="self-test",
-        case=f"self-test of {_list(plain_text(row.protocol) for row in summary.rows)}",
+        case=f"self-test of {protocols}",
         as_expected=selftest.exit_code(summary) == EXIT_AS_EXPECTED,
         note=_INTERRUPTED if summary.interrupted else "",
-        system=_list(plain_text(row.protocol) for row in summary.rows),
+        system=protocols,
         cluster="simulated",
         faults="randomized",
         figures=f"took {format_seconds(as_number(summary.seconds))}",
@@ -152,25 +161,32 @@ EXPLORATION_FILES: Mapping[str, Callable[[Path, str], ResultEntry]] = {
 """The reader for each file that marks a directory as an exploration."""
 
 
-def _with_cases(entry: ResultEntry, cases: tuple[ExploredCase, ...], seconds: float | None) -> ResultEntry:
-    """Add the fields that all searches derive from their cases."""
-    return replace(
-        entry,
+def _search_entry(
+    path: str,
+    started: float,
+    verdict: Verdict,
+    cases: tuple[ExploredCase, ...],
+    runs: int,
+    seconds: float | None,
+    **others: Any,
+) -> ResultEntry:
+    """Return the entry of a search. `others` are the fields that cannot be derived from its cases."""
+    anomalies = tuple(dict.fromkeys(name for case in cases for name in case.anomalies))
+    return ResultEntry(
+        path,
+        started,
+        headline=f"Explored {counted(runs, 'run')}: {f'found {_list(anomalies)}' if anomalies else 'no finding'}",
         kind="exploration",
-        status="failed" if any(case.status == "failed" for case in cases) else entry.status,
+        status="failed" if any(case.status == "failed" for case in cases) else verdict,
         as_expected=bool(cases) and all(case.as_expected for case in cases),
         figures=f"took {format_seconds(seconds)}",
         cases=cases,
         case=f"exploration of {'; '.join(case.case for case in cases)}" if cases else "exploration",
         system=_list(split_case(case.case).system for case in cases),
         faults="randomized",
-        anomalies=tuple(dict.fromkeys(name for case in cases for name in case.anomalies)),
+        anomalies=anomalies,
+        **others,
     )
-
-
-def _headline(cases: Iterable[ExploredCase], runs: int) -> str:
-    found = _list(name for case in cases for name in case.anomalies)
-    return f"Explored {counted(runs, 'run')}: {f'found {found}' if found else 'no finding'}"
 
 
 def _list(names: Iterable[str]) -> str:

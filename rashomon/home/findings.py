@@ -99,9 +99,8 @@ class FindingTracker:
 
     def _add_run(self, run: ResultEntry) -> None:
         case = _CaseKey(run.campaign, without_seed(run.case.removesuffix(SHRUNK)), run.cluster)
-        schedule = _Schedule(run.seed, "randomized" if (run.case, run.settings) in self._randomized else "plain")
-        if run.is_shrunk:
-            schedule = _Schedule(run.seed, "shrunk")
+        is_randomized = (run.case, run.settings) in self._randomized
+        schedule = _Schedule(run.seed, "shrunk" if run.is_shrunk else "randomized" if is_randomized else "plain")
         for anomaly in run.anomalies:
             finding = self._findings_by_case[case].setdefault(anomaly, TrackedFinding(anomaly, case.case))
             first = next(iter(finding.runs), None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -70,7 +71,7 @@ class HomePage:
         return render_page(
             "home.html",
             self.overview,
-            self.clock,
+            clock=self.clock,
             policy=home_policy(),
             script=scripts("home.js"),
             page=self,
@@ -117,22 +118,19 @@ class HomePage:
     def groups(self) -> Sequence[EntryGroup]:
         """Return the rows of this page, grouped by campaign or by day. Runs in progress come before all days."""
         if self.query.view == "campaigns":
-            return self.on_this_page(self._campaign_groups(), _CAMPAIGNS_PER_PAGE)
+            groups = [
+                EntryGroup(
+                    path or self.directory, entries[:_ENTRIES_PER_CAMPAIGN], self.overview.campaigns[path], len(entries)
+                )
+                for path, entries in grouped(self.entries, lambda entry: entry.campaign).items()
+            ]
+            return self.on_this_page(groups, _CAMPAIGNS_PER_PAGE)
 
         def title(entry: ResultEntry) -> str:
             return "In progress" if entry.status == "running" else self.clock.day(entry.started)
 
         shown = self.on_this_page(sorted(self.entries, key=lambda entry: entry.status != "running"))
         return [EntryGroup(day, list(entries)) for day, entries in groupby(shown, title)]
-
-    def _campaign_groups(self) -> list[EntryGroup]:
-        entries_by_campaign = grouped(self.entries, lambda entry: entry.campaign)
-        return [
-            EntryGroup(
-                path or self.directory, entries[:_ENTRIES_PER_CAMPAIGN], self.overview.campaigns[path], len(entries)
-            )
-            for path, entries in entries_by_campaign.items()
-        ]
 
     def tiles(self) -> list[Tile]:
         """Return the key figures of all entries, regardless of the filters."""
@@ -142,7 +140,9 @@ class HomePage:
             f"{states['new']:,} new",
             f"{states['known']:,} known, {states['gone']:,} no longer seen",
             HomeQuery().link(view="findings"),
-            "violation" if any(self._is_alarming(finding) for finding in self.all_findings) else "",
+            "violation"
+            if any(finding.state == "new" and finding.runs[0].is_unexpected for finding in self.all_findings)
+            else "",
         )
         tiles = [self._period_tile("night"), self._period_tile("today"), findings]
         if self.campaign is None:
@@ -153,10 +153,6 @@ class HomePage:
             link = HomeQuery().link(view="campaigns")
             tiles.append(Tile("Campaigns", value, detail, link, "violation" if red else "valid"))
         return tiles
-
-    @staticmethod
-    def _is_alarming(finding: TrackedFinding) -> bool:
-        return finding.state == "new" and finding.runs[0].is_unexpected
 
     def _period_tile(self, period: str) -> Tile:
         title = PERIODS[period].capitalize()
@@ -189,10 +185,15 @@ def home_policy() -> str:
     return policy(scripts("home.js")).replace("form-action 'none'", "form-action 'self'; connect-src 'self'")
 
 
-def render_page(template: str, overview: Overview, clock: LocalClock, **values: Any) -> str:
+def render_page(template: str, overview: Overview, **values: Any) -> str:
     """Render one of the home page's templates."""
-    common = {"policy": policy(), "style": style("base.css", "home.css"), "labels": FINDING_LABELS}
-    return render(template, overview=overview, clock=clock, directory_url=directory_url, **(common | values))
+    common = {
+        "policy": policy(),
+        "style": style("base.css", "home.css"),
+        "labels": FINDING_LABELS,
+        "clock": LocalClock(time.time()),
+    }
+    return render(template, overview=overview, directory_url=directory_url, **(common | values))
 
 
 def _choices(names: Sequence[str], selected: str) -> dict[str, str]:

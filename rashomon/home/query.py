@@ -87,9 +87,6 @@ class HomeQuery:
     ) -> list[ResultEntry]:
         """Return the entries that pass all filters."""
 
-        def has_mark(entry: ResultEntry) -> bool:
-            return not self.finding or any(mark.state == self.finding for mark in overview.marks(entry))
-
         def text(entry: ResultEntry) -> str:
             cleared = [mark.finding.anomaly.casefold() for mark in overview.marks(entry) if mark.state == "gone"]
             return "\n".join([entry.text, *cleared])
@@ -97,7 +94,8 @@ class HomeQuery:
         return [
             entry
             for entry in entries
-            if self._passes(entry, overview, clock) and has_mark(entry) and self._finds(text(entry))
+            if not self.finding or any(mark.state == self.finding for mark in overview.marks(entry))
+            if self._passes(entry, overview, clock) and self._finds(text(entry))
         ]
 
     def select_findings(

@@ -57,4 +57,4 @@ def test_rows_become_blocks_if_the_columns_do_not_fit() -> None:
 def test_an_unexpected_verdict_names_the_expected_one(
     verdict: str, as_expected: bool, expectation: str, cell: str
 ) -> None:
-    assert Text.from_markup(verdict_cell(verdict, as_expected, expectation)).plain == cell
+    assert Text.from_markup(verdict_cell(verdict, as_expected, f"expected: {expectation}")).plain == cell

@@ -7,12 +7,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
-from rich.markup import escape
 from rich.text import Text
 
 from rashomon.cli.output.echo import warn
 from rashomon.cli.output.json_document import JsonFields
-from rashomon.cli.output.terminal import VERDICT_STYLE, verdict_cell
+from rashomon.cli.output.terminal import verdict_cell
 from rashomon.harness.campaign.locate import builtin_campaigns
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -23,7 +22,7 @@ from rashomon.harness.errors import (
     EXIT_VIOLATION,
 )
 from rashomon.harness.files import write_atomically
-from rashomon.harness.outcome import CommandOutcome, conclude, conclude_runs
+from rashomon.harness.outcome import CommandOutcome, Tally, conclude, conclude_runs
 from rashomon.harness.report.job_summary import SUMMARY_FILE, JobSummary, SummaryRow, SummarySection, append_to_job_page
 from rashomon.harness.report.junit import (
     JUNIT_FILE,
@@ -83,18 +82,19 @@ def campaign_name(path: Path) -> str:
     return path.stem if builtin_campaigns().get(path.stem) == path else str(path)
 
 
-def verdict_text(verdict: str, as_expected: bool, expectation: str) -> str:
+def verdict_text(tally: Tally) -> str:
     """Return a verdict as the terminal's tables word it, such as `violation (expected: valid)`."""
-    return Text.from_markup(verdict_cell(verdict, as_expected, expectation)).plain
+    return Text.from_markup(tally_cell(tally)).plain
+
+
+def tally_cell(tally: Tally) -> str:
+    """Return the markup for the verdict of a case in a table."""
+    return verdict_cell(tally.verdict, tally.as_expected, f"expected: {tally.expectation}")
 
 
 def run_cell(run: RunResult) -> str:
     """Return the markup for the outcome of a run in a table, such as `failed` or `violation (interrupted)`."""
-    if run.error:
-        return "[bold red]failed[/]"
-    if run.as_expected:
-        return verdict_cell(run.verdict, True, "")
-    return f"[{VERDICT_STYLE[run.verdict]}]{run.verdict}[/] [bold red]({escape(describe_unexpected(run))})[/]"
+    return "[bold red]failed[/]" if run.error else verdict_cell(run.verdict, run.as_expected, describe_unexpected(run))
 
 
 def summarize_runs(

@@ -11,6 +11,7 @@ from rashomon.harness.checkers.text.finding_lines import describe_kind
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.acceptance.entries import describe_unmatched, summarize_accepted
 from rashomon.harness.errors import RunFailed
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.simulation.explore.exploration import CaseResult, Exploration
 from rashomon.simulation.explore.save import shrink_command
@@ -50,8 +51,7 @@ def describe_acceptance(cases: Sequence[CaseResult]) -> list[str]:
 def case_cells(case: CaseResult) -> tuple[str, ...]:
     """Return the row of a case, in the table of the terminal and in that of the summary."""
     tally = case.tally
-    verdict = verdict_text(tally.verdict, tally.as_expected, str(tally.expectation))
-    return tally.name, verdict, f"{tally.runs:,}", f"{tally.counts['violation']:,}", first_line(case.reason)
+    return tally.name, verdict_text(tally), f"{tally.runs:,}", f"{tally.counts['violation']:,}", first_line(case.reason)
 
 
 def summarize_exploration(
@@ -73,8 +73,7 @@ def summarize_exploration(
 def _sections(case: CaseResult, source: Path) -> Iterator[SummarySection]:
     """Yield a section for each run with a new finding, and for the first run that failed or could not be checked."""
     command = shlex.join(["rashomon", "explore", campaign_name(source), "--only", case.spec.case, "--runs", "1"])
-    for seed in dict.fromkeys(finding.seed for finding in case.findings.values()):
-        findings = [finding for finding in case.findings.values() if finding.seed == seed]
+    for seed, findings in grouped(case.findings.values(), lambda finding: finding.seed).items():
         first = findings[0]
         lines = stored_proof(first.directory, first.sentence)
         lines += [f"shrink: {shrink_command(first.directory)}"] if first.directory and not first.divergence else []

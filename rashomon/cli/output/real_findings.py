@@ -192,19 +192,18 @@ def describe_trial(search: Search, trial: Trial) -> str:
     size = f"({size}, {length}, with maintenance)" if case.maintenance else f"({size}, {length})"
     if trial.confirms is not None:
         return f"{case.case}, again alone {size}"
-    if trial.purpose == "confirmation":
-        return f"{case.case}, again with the full wait for missing data {size}"
-    if trial.purpose == "client check":
-        return f"{case.case}, from the check of the client {size}"
-    if trial.purpose == "recheck":
-        return f"{case.case}, to see whether the earlier finding ({trial.words}) recurs {size}"
-    if trial.purpose == "regression":
-        return f"{case.case}, which showed {trial.words} before {size}"
-    if trial.purpose in ISOLATING:
-        faults = "without faults" if trial.purpose == "control" else f"with {case.nemesis.name}"
-        return f"finding {trial.number + 1} again, {faults} {size}"
-    if trial.purpose == "repetition":
-        return f"finding {trial.number + 1} again, with seed {case.seed} {size}"
-    if trial.purpose == "reduction":
-        return f"finding {trial.number + 1} reduced: {trial.words} {size}"
-    return f"{case.case} {size}"
+    remark_by_purpose = {
+        "confirmation": ", again with the full wait for missing data",
+        "client check": ", from the check of the client",
+        "recheck": f", to see whether the earlier finding ({trial.words}) recurs",
+        "regression": f", which showed {trial.words} before",
+    }
+    change_by_purpose = {
+        **dict.fromkeys(ISOLATING, f"again, with {case.nemesis.name}"),
+        "control": "again, without faults",
+        "repetition": f"again, with seed {case.seed}",
+        "reduction": f"reduced: {trial.words}",
+    }
+    if change := change_by_purpose.get(trial.purpose):
+        return f"finding {trial.number + 1} {change} {size}"
+    return f"{case.case}{remark_by_purpose.get(trial.purpose, '')} {size}"

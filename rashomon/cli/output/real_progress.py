@@ -9,27 +9,24 @@ from typing import NamedTuple
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.cli.output.real_coverage import describe_kinds, describe_left_out
 from rashomon.cli.output.scenes import print_scene
 from rashomon.cli.output.story import print_crash_evidence
-from rashomon.cli.output.terminal import VERDICT_STYLE, print_finding, print_indented, print_line, print_plain
+from rashomon.cli.output.terminal import VERDICT_STYLE, print_indented, print_line, print_plain
 from rashomon.harness.checkers.guarantees import LOSSES, READS_CURRENT, WRITES_KEPT
-from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.findings import damage_of
-from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.history.request_steps import describe_request, name_of
+from rashomon.harness.history.request_steps import describe_request
 from rashomon.harness.report.run_directory import read_results, read_run_directory
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.text import counted, join_names
+from rashomon.harness.text import counted
 
 
 class FindingTitle(NamedTuple):
@@ -49,20 +46,16 @@ def result_of(finding: RealFinding) -> RunResult:
 
 
 def title_of(finding: RealFinding, result: RunResult) -> FindingTitle:
-    guarantees = result.guarantees
-    causes = [damage.cause for damage in guarantees.damage if damage.finding == finding.proof] if guarantees else []
-    return FindingTitle(frozenset(finding.anomalies), causes[0] if causes else "")
+    causes = (
+        damage.cause
+        for damage in (result.guarantees.damage if result.guarantees else ())
+        if damage.finding == finding.proof
+    )
+    return FindingTitle(frozenset(finding.anomalies), next(causes, ""))
 
 
 def describe_failures(count: int) -> str:
     return "the only new run has failed" if count == 1 else f"{count} runs in a row have failed"
-
-
-def describe_new_plan(plan: Plan) -> str:
-    """Say how the watched request has changed the fault patterns."""
-    services = join_names([name_of(service) for service in plan.used_services])
-    text = f"now {counted(len(plan.pattern_names), 'fault pattern')}: the request used {services}"
-    return f"{text}, and no link between replicas" if plan.has_independent_replicas else text
 
 
 def print_estimate(out: Console, search: Search, budget: ExplorationBudget, clusters: float = 1) -> None:
@@ -75,16 +68,6 @@ def print_estimate(out: Console, search: Search, budget: ExplorationBudget, clus
     if estimate.fitting_patterns < estimate.patterns:
         text += f"; [yellow]the budget allows {estimate.fitting_patterns} of them[/], and the next invocation continues"
     print_indented(out, text, "    ")
-
-
-def print_acceptance(out: Console, outcome: RunOutcome) -> None:
-    """Print which kinds of value the search will write, and why it leaves out the others."""
-    if accepted := describe_kinds(kind for kind, result in outcome.acceptance.items() if result == "accepted"):
-        print_indented(out, f"  accepted: {', '.join(accepted)}", "    ")
-    if left_out := describe_left_out(outcome.acceptance):
-        print_indented(out, f"  left out: {'; '.join(left_out)}", "    ")
-    if not outcome.acceptance:
-        print_indented(out, f"  [yellow]nothing was learned[/]: {escape(first_line(outcome.reason))}", "    ")
 
 
 def print_outcome(
@@ -159,8 +142,7 @@ def print_cause(out: Console, label: str, finding: RealFinding) -> None:
     result = result_of(finding)
     explained = _explained_proof(finding, result)
     explanation = explained.explanation if explained else None
-    title = describe_finding(finding, result)
-    print_indented(out, f"{label}: {escape(title)}", "    ")
+    print_indented(out, f"{label}: {escape(describe_finding(finding, result))}", "    ")
     proof = [finding.sentence] if not (explanation and explanation.replaces_proof) else []
     crashes = [held.describe_kill() for held in finding.confirmed_crashes]
     repeated = {held.describe_as_last() for held in finding.confirmed_crashes}
@@ -172,13 +154,3 @@ def print_cause(out: Console, label: str, finding: RealFinding) -> None:
     for proved in result.findings[finding.proof :][:1]:
         print_scene(out, proved.scene, "  ")
         print_crash_evidence(out, proved, result.directory, "  ")
-
-
-def print_early_violation(out: Console, result: CheckResult) -> None:
-    """Print the headline of a violation whose run is still in progress."""
-    finding = next(iter(result.findings), None)
-    lines = split_finding(result.checker, "", finding.sentence if finding else result.sentence)
-    if finding and finding.anomaly in LOSSES:
-        headline = "An acknowledged change is missing. The final reads will show whether it is lost or only late."
-        lines = lines._replace(headline=headline)
-    print_finding(out, f"[{VERDICT_STYLE['violation']}]violation[/]", lines._replace(details=()), "  ")

@@ -11,36 +11,32 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.cli.case import RunProgress
+from rashomon.cli.output.real_coverage import describe_kinds, describe_left_out
 from rashomon.cli.output.real_findings import FindingPrinter, describe_trial
 from rashomon.cli.output.real_progress import (
-    describe_new_plan,
-    print_acceptance,
-    print_early_violation,
     print_estimate,
     print_outcome,
     result_of,
     title_of,
 )
-from rashomon.cli.output.terminal import LiveDisplay, print_indented, print_line
+from rashomon.cli.output.terminal import LiveDisplay, print_finding, print_indented, print_line
+from rashomon.harness.checkers.guarantees import LOSSES
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.allowances import describe_allowances
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.history.request_steps import name_of
+from rashomon.harness.text import counted, join_names
 
 
 class _WatchedProgress(RunProgress):
     """The progress of a run whose first violation is printed at once. It is a `ViolationDisplay`."""
 
-    def __init__(
-        self, out: Console, seconds: float, interrupt: threading.Event, show: Callable[[CheckResult], None]
-    ) -> None:
-        super().__init__(out, seconds, interrupt)
-        self._show = show
-
-    def violation(self, result: CheckResult) -> None:
-        self._show(result)
+    violation: Callable[[CheckResult], None]
 
 
 class SearchPrinter:
@@ -81,7 +77,9 @@ class SearchPrinter:
     ) -> RunProgress:
         out = self.out if is_alone else Console(quiet=True, force_terminal=False)
         if on_violation:
-            return _WatchedProgress(out, seconds, self._interrupt, on_violation)
+            watched = _WatchedProgress(out, seconds, self._interrupt)
+            watched.violation = on_violation
+            return watched
         return RunProgress(out, seconds, self._interrupt, announce=partial(self._findings.announce, trial.subject))
 
     def running(self, trials: Collection[Trial]) -> LiveDisplay:
@@ -97,10 +95,22 @@ class SearchPrinter:
             if all(finding.anomaly in known for finding in result.findings):
                 return
             print_indented(self.out, f"[bold]running[/]  {escape(describe_trial(self.search, trial))}", "  ")
-        print_early_violation(self.out, result)
+        first = next(iter(result.findings), None)
+        lines = split_finding(result.checker, "", (first or result).sentence)._replace(details=())
+        if first and first.anomaly in LOSSES:
+            lines = lines._replace(
+                headline="An acknowledged change is missing. The final reads will show whether it is lost or only late."
+            )
+        print_finding(self.out, "[bold red]violation[/]", lines, "  ")
 
     def acceptance(self, outcome: RunOutcome) -> None:
-        print_acceptance(self.out, outcome)
+        """Print which kinds of value the search will write, and why it leaves out the others."""
+        if accepted := describe_kinds(kind for kind, result in outcome.acceptance.items() if result == "accepted"):
+            print_indented(self.out, f"  accepted: {', '.join(accepted)}", "    ")
+        if left_out := describe_left_out(outcome.acceptance):
+            print_indented(self.out, f"  left out: {'; '.join(left_out)}", "    ")
+        if not outcome.acceptance:
+            print_indented(self.out, f"  [yellow]nothing was learned[/]: {escape(first_line(outcome.reason))}", "    ")
 
     def interruption(self, is_time_up: bool) -> None:
         self.out.print(
@@ -121,7 +131,10 @@ class SearchPrinter:
             if sentence not in describe_allowances(earlier_plan.subject.allowances):
                 print_indented(self.out, f"    {escape(sentence)}", "    ")
         if plan.pattern_names != earlier_plan.pattern_names:
-            print_line(self.out, describe_new_plan(plan), indent="  ")
+            patterns = counted(len(plan.pattern_names), "fault pattern")
+            services = join_names(list(map(name_of, plan.used_services)))
+            links = ", and no link between replicas" if plan.has_independent_replicas else ""
+            print_line(self.out, f"now {patterns}: the request used {services}{links}", indent="  ")
 
     def estimate(self, budget_left: ExplorationBudget, clusters: float) -> None:
         print_estimate(self.out, self.search, budget_left, clusters)

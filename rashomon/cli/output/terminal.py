@@ -137,11 +137,11 @@ def plain_table(*headings: str, **options: Any) -> Table:
     return WholeWordTable(*columns, box=None, header_style="bold", pad_edge=False, padding=(0, 2, 0, 0), **options)
 
 
-def verdict_cell(verdict: str, as_expected: bool, expectation: str) -> str:
-    """Return the markup for a verdict in a table: `valid`, `violation (expected)` or `violation (expected: valid)`."""
+def verdict_cell(verdict: str, as_expected: bool, problem: str) -> str:
+    """Return the markup for a verdict in a table: `valid`, `violation (expected)`, or the verdict with its `problem`."""
     cell = f"[{VERDICT_STYLE[verdict]}]{verdict}[/]"
     if not as_expected:
-        return f"{cell} [bold red](expected: {escape(expectation)})[/]"
+        return f"{cell} [bold red]({escape(problem)})[/]"
     return cell if verdict == "valid" else f"{cell} (expected)"
 
 

@@ -74,7 +74,7 @@ class ShownFindings:
     def describe_cause(self, finding: FindingView) -> Headline | None:
         """Describe what happened in a finding and why, or return None if the cause is unknown."""
         if finding.cause and not self.has_steps:
-            return Headline(_describe_symptom(finding), finding.cause)
+            return Headline(capitalize(describe_symptom(finding.anomaly)), finding.cause)
         return Headline(OTHER_KEY.rstrip(".")) if finding.has_other_key else None
 
     def group_by_cause(self) -> list[FindingGroup]:
@@ -143,20 +143,15 @@ def headline_of_finding(finding: FindingView, shown: ShownFindings) -> Headline:
         return Headline(first_line if "\n" in finding.sentence else "A protocol invariant was violated")
     if finding.checker in (REQUIREMENTS, Conditions.name):
         return Headline(detail=first_line)
-    return Headline(_describe_symptom(finding))
+    return Headline(capitalize(describe_symptom(finding.anomaly)))
 
 
 def _describe_valid_run(result: RunResult, point: CheckedPoint | None) -> str:
     if point is not None:
         return point.statement if point.is_shown else f"No violation found, but the run did not show {point.missing}"
-    kept = as_sentences(result.kept.replicas) if result.kept else []
-    if kept:
+    if result.kept and (kept := as_sentences(result.kept.replicas)):
         return f"The write survived: {' and '.join(kept)} had it"
     return "Only anomalies that the isolation level allows" if result.allowed else "No violation found"
-
-
-def _describe_symptom(finding: FindingView) -> str:
-    return capitalize(describe_symptom(finding.anomaly))
 
 
 def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:

@@ -34,7 +34,8 @@ _ILLEGAL = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 def write_junit_file(directory: Path, name: str, cases: Sequence[Element]) -> Path:
     """Write the test cases into the JUnit file of a directory, and return its path."""
-    suite = Element("testsuite", name=valid_xml(name), tests=str(len(cases)))
+    suites = Element("testsuites")
+    suite = SubElement(suites, "testsuite", name=valid_xml(name), tests=str(len(cases)))
     suite.extend(cases)
     suite.set("failures", str(len(suite.findall("testcase/failure"))))
     suite.set("errors", str(len(suite.findall("testcase/error"))))
@@ -42,8 +43,7 @@ def write_junit_file(directory: Path, name: str, cases: Sequence[Element]) -> Pa
     suite.set("time", f"{sum(float(case.get('time', 0)) for case in cases):.3f}")
     if started := min(filter(None, (_property(case, "started") for case in cases)), default=""):
         suite.set("timestamp", started)
-    suites = Element("testsuites")
-    suites.append(suite)
+
     ElementTree.indent(suites)
     text = ElementTree.tostring(suites, encoding="unicode")
     return write_atomically(directory / JUNIT_FILE, f'<?xml version="1.0" encoding="UTF-8"?>\n{text}\n')

@@ -110,9 +110,9 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         max(len(operations), result.operations.total),
         log.lines,
     )
-    why = (result.kept and plain_text(result.kept.sentence, 2000)) or (
-        _explain_first(run, findings[0]) if findings else ""
-    )
+    why = plain_text(result.kept.sentence, 2000) if result.kept else ""
+    if findings and not why:
+        why = findings[0].explanation if run.has_programs else why_lost(findings[0], read_steps(run.path) or ())
     flows = read_flows(run)
     script = scripts()
     html = render(
@@ -171,10 +171,6 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
     return html, result
 
 
-def _explain_first(run: RunDirectory, finding: FindingView) -> str:
-    return finding.explanation if run.has_programs else why_lost(finding, read_steps(run.path) or ())
-
-
 def _operations_to_show(run: RunDirectory, limit: int) -> list[DisplayedOperation]:
     """Return all operations of the run. If there are more than `limit`, return those around the first finding."""
     if len(run.events) <= 2 * limit:
@@ -221,11 +217,7 @@ def client_advice(result: RunResult, followers: Sequence[str] = ()) -> str:
     if advice.may_resend and may_come_from_resending(findings[0]):
         return _MAY_RESEND
     question = question_of_client(findings[0], result.client_checked, advice, followers)
-    if not question:
-        return ""
-    if result.client_checked:
-        return f"{_PASSED_CHECK} {question}"
-    return f"{_UNTESTED} {question}"
+    return f"{_PASSED_CHECK if result.client_checked else _UNTESTED} {question}" if question else ""
 
 
 def is_advice_optional(advice: str, has_cause: bool = False) -> bool:
@@ -252,15 +244,10 @@ def notes_on_client(result: RunResult, with_flows: bool = True) -> list[str]:
 
 def _key_counts(data: dict[str, Any]) -> list[tuple[str, int]]:
     """Return each key with its number of operations. Keys with findings come first."""
-    counts = [0] * len(data["texts"]["key"])
-    for index in data["operations"]["key"]:
-        if index >= 0:
-            counts[index] += 1
+    counts = Counter(data["operations"]["key"])
     highlighted = {finding["key"] for finding in data["findings"]}
-    return [
-        (data["texts"]["key"][index], counts[index])
-        for index in sorted(range(len(counts)), key=lambda index: index not in highlighted)
-    ]
+    keys = sorted(enumerate(data["texts"]["key"]), key=lambda item: item[0] not in highlighted)
+    return [(key, counts[index]) for index, key in keys]
 
 
 class FindingMessages(NamedTuple):
@@ -299,8 +286,9 @@ def narrative(run: RunDirectory, story: Story | None) -> list[str]:
     try:
         lines = (run.path / "story.txt").read_text("utf-8", errors="replace").splitlines()
     except OSError:
-        rows = story.text_rows() if story is not None and story.is_whole_run else []
-        return [f"{row.first.time_ns / 1e9:8.3f}  {story.text(row)}" for row in rows if story is not None]
+        if not (story and story.is_whole_run):
+            return []
+        return [f"{row.first.time_ns / 1e9:8.3f}  {story.text(row)}" for row in story.text_rows()]
     simultaneous = groupby(lines, key=lambda line: line[:_TIME_COLUMN_WIDTH])
     return [
         line for _, steps in simultaneous for line in sorted(steps, key=lambda line: f"  {VIOLATION_PREFIX}" in line)

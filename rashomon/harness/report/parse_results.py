@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, fields, is_dataclass, replace
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from types import NoneType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
@@ -119,9 +119,9 @@ def _parser(annotation: Any) -> _Parser:
         }
     if origin is None and isinstance(annotation, type):
         if issubclass(annotation, Named):
-            return lambda value: _parse_named(annotation, value)
+            return partial(_parse_named, annotation)
         if is_dataclass(annotation):
-            return lambda value: _parse_record(annotation, value)
+            return partial(_parse_record, annotation)
     return _PARSER_BY_TYPE.get(origin or annotation, lambda value: None)
 
 
@@ -139,29 +139,20 @@ def _parse_record(record_type: type, stored: Any) -> Any:
                 finding if finding.checker else replace(finding, checker=arguments["checker"]) for finding in findings
             ]
     record = record_type(**arguments)
-    if isinstance(record, ErrorCount):
-        _restore_message(record, _text(stored.get("text")) or "")
+    if isinstance(record, ErrorCount):  # its message has no field in the file, but is the end of the stored `text`
+        text = _text(stored.get("text")) or ""
+        if text.startswith(f"{record.text}: "):
+            record.message = text.removeprefix(f"{record.text}: ")
+        elif text != record.text:  # the fields contradict each other: keep the one that reports show
+            record.error, record.place, record.while_connecting, record.message = text, "", False, ""
     return record
-
-
-def _restore_message(error: ErrorCount, text: str) -> None:
-    """Set the message of an error count. It has no field in the file, but is the end of the stored `text`."""
-    if text.startswith(f"{error.text}: "):
-        error.message = text.removeprefix(f"{error.text}: ")
-    elif text != error.text:  # the fields contradict each other: keep the one that reports show
-        error.error, error.place, error.while_connecting, error.message = text, "", False, ""
 
 
 def _parse_named(named_type: type[Named], value: Any) -> Named:
     """Parse a name, or a name with options. The options are not validated."""
     stored = value if isinstance(value, dict) else {"name": value}
-    parsed = {name: parse(stored.get(name)) for name, parse in _named_parsers(named_type)}
+    parsed = {name: _parser(field.annotation)(stored.get(name)) for name, field in named_type.model_fields.items()}
     return named_type.model_construct(**{**parsed, "name": parsed["name"] or ""})
-
-
-@cache
-def _named_parsers(named_type: type[Named]) -> list[tuple[str, _Parser]]:
-    return [(name, _parser(field.annotation)) for name, field in named_type.model_fields.items()]
 
 
 def _text(value: Any) -> str | None:

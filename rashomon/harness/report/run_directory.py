@@ -153,12 +153,9 @@ def _load_results(path: Path, problems: list[str]) -> dict[str, Any]:
     text = _read_text(path / "results.json", problems)
     if text is None:
         return {}
-    try:
-        results = json.loads(text)
-    except (ValueError, RecursionError):
-        results = None
-    if isinstance(results, dict) and results:
-        return results
+    with suppress(ValueError, RecursionError):
+        if results := as_dictionary(json.loads(text)):
+            return results
     problems.append("results.json is damaged: use `rashomon check` to check the history again.")
     return {}
 
@@ -168,12 +165,9 @@ def read_spec(path: Path, problems: list[str]) -> tuple[dict[str, Any], str]:
     text = _read_text(path / "run.yaml", problems)
     if text is None:
         return {}, ""
-    try:
-        spec = Document(path / "run.yaml", text).data
-    except BadInput:
-        spec = None
-    if isinstance(spec, dict):
-        return spec, text
+    with suppress(BadInput):
+        if isinstance(spec := Document(path / "run.yaml", text).data, dict):
+            return spec, text
     problems.append("run.yaml is damaged: the run can't be repeated from it.")
     return {}, text
 

@@ -19,8 +19,8 @@ from rashomon.harness.report.comparison.page import (
     align,
     compare_runs,
     comparison_page,
-    read_compared_run,
 )
+from rashomon.harness.report.comparison.run import read_compared_run
 from rashomon.harness.report.narration.narrator import Line
 from tests.support.snapshots import wording
 

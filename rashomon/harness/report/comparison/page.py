@@ -25,21 +25,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.harness.report.comparison.outcomes import ComparedOperation, OutcomeComparison, compare_outcomes
-from rashomon.harness.report.comparison.run import ComparedRun, column_titles, different_settings, read_compared_run
+from rashomon.harness.report.comparison.run import ComparedRun, column_titles, different_settings
 from rashomon.harness.report.index import report_link
 from rashomon.harness.report.narration.narrator import Line, Narrator
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.text import plain_text
-
-__all__ = [
-    "ComparedRun",
-    "ComparedStep",
-    "RunComparison",
-    "align",
-    "compare_runs",
-    "comparison_page",
-    "read_compared_run",
-]
 
 _MAX_EVENTS = 300
 """A run with at most this many events is shown in full."""
@@ -226,10 +216,13 @@ def _notes(runs: tuple[ComparedRun, ComparedRun], outcomes: OutcomeComparison) -
 
 
 def comparison_page(title: str, runs: tuple[ComparedRun, ComparedRun], directory: Path) -> str:
-    """Return the HTML page that shows two runs side by side. Its links to their reports are relative to `directory`."""
+    """Return the HTML page that shows two runs side by side. Its links to their reports are relative to `directory`.
+
+    An empty `title` stands for the names of the runs.
+    """
     return render(
         "compare.html",
-        title=title,
+        title=title or " and ".join(dict.fromkeys(run.name for run in runs)),
         runs=runs,
         links=[report_link(directory, compared.directory) for compared in runs],
         comparison=compare_runs(runs),

@@ -1,6 +1,6 @@
 """Describes the events of a run in words.
 
-- `narrator.py` has the wording of every kind of event. The sequence diagram uses it for its labels too.
+- `narrator.py` has the wording of operations, messages and faults. The sequence diagram uses it for its labels too.
 - `relevance.py` has the rules for selecting events that all views share.
 - `story.py` assembles the story that `rashomon run` prints for a scenario, and that the report draws. `events.py`
   collects its events, `point.py` checks the scenario's point against them, and `folding.py` makes them short.

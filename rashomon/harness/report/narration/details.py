@@ -34,6 +34,7 @@ from rashomon.harness.report.narration.folding import fold_events, shorten
 from rashomon.harness.report.narration.narrator import Fields, Line, Narrator, ProgramNarrator
 from rashomon.harness.report.narration.relevance import is_background, without_start_logs
 from rashomon.harness.report.narration.servers import focus_on_keys, select_log_lines, server_events
+from rashomon.harness.text import counted
 from rashomon.node.protocol import Protocol
 
 MAX_LINES = 80  # a longer description loses its beginning
@@ -72,11 +73,11 @@ def narrate_details(
     lines = sorted(
         (line for line in lines if until_ns is None or line.time_ns <= until_ns), key=lambda line: line.time_ns
     )
-    lines = _count_repeated_lines(_join_appends(lines, narrator), narrator)
+    lines = _count_repeated_lines(_join_appends(lines, narrator))
     if len(lines) <= MAX_LINES:
         return lines
     left_out = len(lines) - MAX_LINES
-    return [narrator.omission(lines[left_out].time_ns, left_out), *lines[left_out:]]
+    return [Line(lines[left_out].time_ns, "note", f"({left_out} earlier lines are omitted)"), *lines[left_out:]]
 
 
 def _narrate_programs(steps: Sequence[Fields], history: Sequence[Event], until_ns: int | None) -> list[Line]:
@@ -114,10 +115,18 @@ def narrate_servers(
     events = server_events(history, statuses, None, log_lines, narrator, until_ns)
     lines = _folded_lines(events, narrator, MAX_LINES, until_ns)
     if roles := first_roles(statuses, 0):
-        lines.insert(0, narrator.initial_roles(roles))
+        lines.insert(0, Line(0, "role", ", ".join(f"{replica} is {role}" for replica, role in roles.items())))
     if other_operations:
-        lines.append(narrator.omitted_operations(lines[-1].time_ns, other_operations))
-    return [*lines, narrator.omitted_log_lines(lines[-1].time_ns, left_out)] if left_out else lines
+        lines.append(
+            Line(
+                lines[-1].time_ns, "note", f"(the run also has {counted(other_operations, 'operation')} on other keys)"
+            )
+        )
+    if left_out:
+        lines.append(
+            Line(lines[-1].time_ns, "note", f"(the run's directory has {counted(left_out, 'more log line')} in logs/)")
+        )
+    return lines
 
 
 def _folded_lines(
@@ -171,7 +180,7 @@ def _join_appends(lines: Iterable[Line], narrator: Narrator) -> Iterator[Line]:
             yield narrator.persist(run[0].time_ns, list(dict.fromkeys(line.replica for line in run)), description)
 
 
-def _count_repeated_lines(lines: Iterable[Line], narrator: Narrator) -> list[Line]:
+def _count_repeated_lines(lines: Iterable[Line]) -> list[Line]:
     """Merge repeated lines within each section (see `_MILESTONES`) into one line that shows their count."""
     shown: list[Line] = []
     indexes: dict[str, int] = {}
@@ -184,4 +193,7 @@ def _count_repeated_lines(lines: Iterable[Line], narrator: Narrator) -> list[Lin
         counts[index] += 1
         if index == len(shown):
             shown.append(line)
-    return [narrator.repeated(line, counts[index]) for index, line in enumerate(shown)]
+    return [
+        line if counts[index] == 1 else line._replace(text=f"{line.text} [{counts[index]} times]")
+        for index, line in enumerate(shown)
+    ]

@@ -96,7 +96,7 @@ def operation_events(
 
 def retry_events(steps: Iterable[Fields], narrator: Narrator) -> Iterator[StoryEvent]:
     """Yield each repeated request, and the reply that caused the repetition. The history has neither."""
-    last_requests: dict[tuple[str, int], Fields] = {}
+    requested: set[tuple[str, int]] = set()
     last_replies: dict[tuple[str, int], Fields] = {}
     for step in steps:
         if step["what"] == "reply":
@@ -110,11 +110,11 @@ def retry_events(steps: Iterable[Fields], narrator: Narrator) -> Iterator[StoryE
                 )
                 label = narrator.label_reply(client, operation, outcome)
                 yield StoryEvent(line, label=label, delivery=Delivery(CLIENT), source=reply["replica"])
-            if name in last_requests:
+            if name in requested:
                 line = narrator.retry(step["time"], step["replica"], client, operation)
                 label = narrator.label_request(client, operation, is_retry=True)
                 yield StoryEvent(line, label=label, delivery=Delivery(step["replica"]), source=CLIENT)
-            last_requests[name] = step
+            requested.add(name)
 
 
 def step_events(steps: Sequence[Fields], narrator: Narrator) -> Iterator[StoryEvent]:
@@ -127,7 +127,8 @@ def step_events(steps: Sequence[Fields], narrator: Narrator) -> Iterator[StoryEv
         if is_send_between_replicas(step):
             yield message_event(time_ns, replica, step["message"], transits[id(step)].delivery)
         elif is_replica_event(step):
-            yield _replica_event(narrator, time_ns, replica, kind, str(step.get("why", "")))
+            line = narrator.replica_event(time_ns, replica, kind, str(step.get("why", "")))
+            yield StoryEvent(line, process_state=_PROCESS_STATES[kind])
         elif kind == "state":
             line = narrator.state_changes(time_ns, replica, step["subject"], [step["before"], step["after"]])
             yield StoryEvent(line, "state", step["after"], step)
@@ -168,10 +169,6 @@ def message_event(time_ns: int, source: str, message: Fields, delivery: Delivery
 def log_event(line: LogLine, narrator: Narrator) -> StoryEvent:
     text = line.text.removeprefix(f"{line.replica} ")  # the story already names the replica
     return StoryEvent(narrator.log(line.time, line.replica, text), "log", line.text)
-
-
-def _replica_event(narrator: Narrator, time_ns: int, replica: str, kind: str, reason: str = "") -> StoryEvent:
-    return StoryEvent(narrator.replica_event(time_ns, replica, kind, reason), process_state=_PROCESS_STATES[kind])
 
 
 def fault_events(
@@ -260,12 +257,12 @@ def _role_samples(statuses: Iterable[Mapping[str, Any]]) -> list[tuple[int, str,
     return sorted(samples, key=lambda sample: sample[0])
 
 
-def finding_events(findings: Iterable[Finding], narrator: Narrator) -> Iterator[StoryEvent]:
+def finding_events(findings: Iterable[Finding]) -> Iterator[StoryEvent]:
     """Yield the first findings, each at the time from which the history proves it."""
     timed = sorted((finding for finding in findings if finding.prefix_end is not None), key=lambda f: f.prefix_end or 0)
     for finding in timed[:_MAX_FINDINGS]:
         headline = split_finding(finding.checker, finding.anomaly, finding.sentence).headline
-        yield StoryEvent(narrator.finding(finding.prefix_end or 0, headline))
+        yield StoryEvent(Line(finding.prefix_end or 0, "violation", f"VIOLATION: {headline}"))
 
 
 def proof_events(

@@ -19,9 +19,11 @@ from itertools import groupby
 
 from rashomon.harness.diagnosis.fault_timeline import replica_order
 from rashomon.harness.history.deliveries import Delivery
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.report.narration.events import StoryEvent
 from rashomon.harness.report.narration.narrator import Line, Narrator
 from rashomon.harness.report.narration.relevance import is_background, routine_traffic
+from rashomon.harness.text import counted
 from rashomon.node.protocol import Protocol
 
 _SETUP = "cluster setup"
@@ -32,6 +34,7 @@ _DETAILS = ("message", "log", "retry")
 _QUOTAS = ((sys.maxsize, sys.maxsize), (30, 16), (24, 8), (16, 4), (12, 2), (9, 0), (6, 0), (3, 0), (0, 0))
 """The numbers of details per section that are tried in turn: within the events of the point, and outside them."""
 _MIN_OMITTED = 3
+_MAX_OMITTED_NAMES = 5
 _SIMULTANEOUS_NS = 5_000_000
 _MIN_RETRY_NS, _MAX_PERIOD_NS = 50_000_000, 2_500_000_000
 
@@ -65,18 +68,20 @@ class StoryRow:
     @property
     def deliveries(self) -> list[Delivery]:
         """The first delivery to each receiver."""
-        by_peer = {event.delivery.peer: event.delivery for event in reversed(self.events) if event.delivery}
-        peers = dict.fromkeys(event.delivery.peer for event in self.events if event.delivery)
-        return [by_peer[peer] for peer in peers]
+        deliveries = (event.delivery for event in self.events if event.delivery)
+        return [same[0] for same in grouped(deliveries, lambda delivery: delivery.peer).values()]
 
     def line(self, narrator: Narrator) -> Line:
         """Return the row in words."""
         first = self.first
         if self.fold == "routine":
-            return narrator.routine(first.time_ns, self.description, len(self.events))
+            return Line(first.time_ns, "note", f"{self.description}: {counted(len(self.events), 'message')}")
         if self.fold:
             names = Counter(str(event.value) if event.key == "message" else event.line.kind for event in self.events)
-            return narrator.omitted(first.time_ns, self.events[-1].time_ns, names)
+            listed = ", ".join(f"{count:,} {name}" for name, count in names.most_common(_MAX_OMITTED_NAMES))
+            more = ", ..." if len(names) > _MAX_OMITTED_NAMES else ""
+            until = f"{self.events[-1].time_ns / 1e9:.3f}"
+            return Line(first.time_ns, "note", f"({len(self.events):,} more events until {until}: {listed}{more})")
         if first.key == "state":
             states = [first.fields["before"], *(event.fields["after"] for event in self.events)]
             return narrator.state_changes(first.time_ns, first.line.replica, first.fields["subject"], states)
@@ -86,15 +91,17 @@ class StoryRow:
         arrivals = "".join(
             f"; {remark}" for remark in narrator.arrivals(first.time_ns, self.deliveries, unless_all=True)
         )
-        return line._replace(text=line.text + arrivals + self.repetition(narrator))
+        return line._replace(text=line.text + arrivals + self.repetition())
 
-    def repetition(self, narrator: Narrator) -> str:
+    def repetition(self) -> str:
         """Return a remark about the retransmissions of this row's message, or an empty string if there were none."""
         if not self.repeats:
             return ""
         receivers = dict.fromkeys(delivery.peer for row in self.repeats for delivery in row.deliveries)
         others = [peer for peer in receivers if all(peer != delivery.peer for delivery in self.deliveries)]
-        return narrator.repetition(len(self.repeats), self.repeats[-1].first.time_ns, others)
+        also = f", also to {' '.join(others)}" if others else ""
+        when = "at" if len(self.repeats) == 1 else f"{len(self.repeats)} times until"
+        return f" [repeated {when} {self.repeats[-1].first.time_ns / 1e9:.3f}{also}]"
 
 
 @dataclass(frozen=True)

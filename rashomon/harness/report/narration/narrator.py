@@ -11,7 +11,6 @@ Each event has a brief phrase, which a detailed narrator extends:
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NamedTuple
 
@@ -21,7 +20,6 @@ from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.maelstrom_messages import describe_error
 from rashomon.harness.history.message_bodies import MAX_ENTRIES, describe_body, describe_json
 from rashomon.harness.history.values import show
-from rashomon.harness.text import counted
 from rashomon.node.describe import describe_message, describe_operation, describe_value
 from rashomon.node.protocol import Protocol
 
@@ -29,7 +27,7 @@ Fields = Mapping[str, Any]
 """A JSON object from a trace: a message, a journal record, an operation or an outcome."""
 
 VIOLATION_PREFIX = "INVARIANT VIOLATED: "
-_MAX_OMITTED_NAMES = 5
+
 _SLOW_MESSAGE_NS = 50_000_000
 
 
@@ -182,12 +180,6 @@ class Narrator:
             return [] if unless_all else [f"arrives at {min(slow.values()) / 1e9:.3f}"]
         return [f"reaches {peer} at {at / 1e9:.3f}" for peer, at in slow.items()]
 
-    def repetition(self, count: int, last_ns: int, other_receivers: Sequence[str]) -> str:
-        """Return the remark that follows a message which was sent again."""
-        also = f", also to {' '.join(other_receivers)}" if other_receivers else ""
-        when = f"at {last_ns / 1e9:.3f}" if count == 1 else f"{count} times until {last_ns / 1e9:.3f}"
-        return f" [repeated {when}{also}]"
-
     def persist(self, time_ns: int, replicas: Sequence[str], description: str) -> Line:
         """Describe one or more replicas writing the same journal record. `description` comes from `describe_record`."""
         verb = "persists" if len(replicas) == 1 else "persist"
@@ -202,9 +194,6 @@ class Narrator:
     def new_role(self, time_ns: int, replica: str, role: str, is_exact: bool) -> Line:
         """Describe a change of role. Unless `is_exact`, a periodic sample noticed the change some time after it happened."""
         return Line(time_ns, "role", f"{replica} {'becomes' if is_exact else 'has become'} {role}", replica)
-
-    def initial_roles(self, roles: Mapping[str, str]) -> Line:
-        return Line(0, "role", ", ".join(f"{replica} is {role}" for replica, role in roles.items()))
 
     def state_changes(self, time_ns: int, replica: str, subject: str, states: Sequence[str]) -> Line:
         """Describe something in a replica passing through these states."""
@@ -228,30 +217,6 @@ class Narrator:
         return Line(
             time_ns, "violation", f'{VIOLATION_PREFIX}{" ".join(sentence.splitlines())} (invariant: "{invariant}")'
         )
-
-    def finding(self, time_ns: int, headline: str) -> Line:
-        return Line(time_ns, "violation", f"VIOLATION: {headline}")
-
-    def routine(self, time_ns: int, name: str, count: int) -> Line:
-        return Line(time_ns, "note", f"{name}: {counted(count, 'message')}")
-
-    def omitted(self, time_ns: int, last_ns: int, counts_by_name: Counter[str]) -> Line:
-        """Describe the events that a long story omits. `counts_by_name` counts them by message type or kind of line."""
-        names = [f"{count:,} {name}" for name, count in counts_by_name.most_common(_MAX_OMITTED_NAMES)]
-        listed = ", ".join(names) + (", ..." if len(counts_by_name) > _MAX_OMITTED_NAMES else "")
-        return Line(time_ns, "note", f"({counts_by_name.total():,} more events until {last_ns / 1e9:.3f}: {listed})")
-
-    def repeated(self, line: Line, count: int) -> Line:
-        return line if count == 1 else line._replace(text=f"{line.text} [{count} times]")
-
-    def omitted_operations(self, time_ns: int, count: int) -> Line:
-        return Line(time_ns, "note", f"(the run also has {counted(count, 'operation')} on other keys)")
-
-    def omitted_log_lines(self, time_ns: int, count: int) -> Line:
-        return Line(time_ns, "note", f"(the run's directory has {counted(count, 'more log line')} in logs/)")
-
-    def omission(self, time_ns: int, count: int) -> Line:
-        return Line(time_ns, "note", f"({count} earlier lines are omitted)")
 
 
 class ProgramNarrator(Narrator):

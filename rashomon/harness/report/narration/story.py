@@ -40,7 +40,7 @@ from rashomon.harness.report.narration.events import (
     role_events,
     step_events,
 )
-from rashomon.harness.report.narration.folding import StoryRow, fold_events, shorten
+from rashomon.harness.report.narration.folding import FoldedEvents, StoryRow, fold_events, shorten
 from rashomon.harness.report.narration.narrator import Fields, Narrator, PacketNarrator, ProgramNarrator
 from rashomon.harness.report.narration.point import CheckedPoint, PointEvidence, check_against_run
 from rashomon.harness.report.narration.servers import focus_on_keys, select_log_lines, server_events
@@ -116,13 +116,16 @@ def read_story(run: RunDirectory) -> Story | None:
     scenario = _scenario_of(run)
     is_simulated = run.results.cluster in CLUSTER_KINDS and CLUSTER_KINDS[run.results.cluster].is_simulated
     path = run.path / (TRACE_FILE if is_simulated else SENT_MESSAGES_FILE)
+    ends = [finding.prefix_end for finding in run.results.findings if finding.prefix_end is not None]
     if run.has_servers:  # their trace has only TCP segments
-        return _ServerStoryReader(run, scenario, None, is_simulated).read()
+        reader = _ServerStoryReader(run, scenario, None, is_simulated)
+        if scenario is not None:
+            return reader.whole_story()
+        return reader.story_before(0, min(ends)) if ends else None
     if scenario is not None:
         return _StoryReader(run, scenario, read_step_file(path), is_simulated).whole_story()
     if run.results.findings and run.results.findings[0].explanation:  # the finding has its own story
         return None
-    ends = [finding.prefix_end for finding in run.results.findings if finding.prefix_end is not None]
     recorded = read_step_file(path, min(ends), LAST_STEPS) if ends else None
     if recorded is None or not recorded.steps:
         return None
@@ -216,7 +219,7 @@ class _StoryReader:
         point = self._check_point(events)
         steps = {id(met.event): met.number for met in (point.conditions if point else ()) if met.event and met.number}
         folded = fold_events(events, self.protocol, self.narrator, steps)
-        return self._story(folded.rows, folded.routine, 0, {}, point)
+        return self._story(folded, 0, {}, point)
 
     def story_before(self, first_ns: int, last_ns: int) -> Story:
         events = [event for event in self._events(first_ns, last_ns) if event.time_ns <= last_ns]
@@ -225,24 +228,23 @@ class _StoryReader:
         begin_ns = rows[0].first.time_ns if rows else last_ns
         folded = fold_events((e for e in recent if e.time_ns >= begin_ns), self.protocol, self.narrator, {})
         states = {e.line.replica: e.process_state for e in events if e.process_state and e.time_ns < begin_ns}
-        return self._story(folded.rows, folded.routine, begin_ns, states, None)
+        return self._story(folded, begin_ns, states, None)
 
     def _story(
         self,
-        rows: list[StoryRow],
-        routine: Counter[str],
+        folded: FoldedEvents,
         begin_ns: int,
         states: dict[str, str],
         point: CheckedPoint | None,
     ) -> Story:
         return Story(
-            rows=rows,
+            rows=folded.rows,
             narrator=self.narrator,
-            parts=_with_services(self.parts, rows),
+            parts=_with_services(self.parts, folded.rows),
             roles=first_roles(self.run.statuses, begin_ns),
             process_states=states,
             leader_role=self.protocol.leader_role if self.protocol else None,
-            routine=routine,
+            routine=folded.routine,
             limitation=self._limitation(),
             is_whole_run=self.scenario is not None,
             point=point,
@@ -265,7 +267,7 @@ class _StoryReader:
                 *recorded,
                 *(log_event(line, narrator) for line in ([] if has_logs else read_log_lines(run.path, faults).lines)),
                 *(() if any(step["what"] == "role" for step in steps) else role_events(run.statuses, narrator)),
-                *finding_events(run.results.findings, narrator),
+                *finding_events(run.results.findings),
             ]
         )
 
@@ -308,12 +310,6 @@ class _ServerStoryReader(_StoryReader):
 
     _other_operations = 0
 
-    def read(self) -> Story | None:
-        if self.scenario is not None:
-            return self.whole_story()
-        ends = [finding.prefix_end for finding in self.run.results.findings if finding.prefix_end is not None]
-        return self.story_before(0, min(ends)) if ends else None
-
     def _events(self, first_ns: int, last_ns: int | None) -> list[StoryEvent]:
         run, narrator = self.run, self.narrator
         log_lines, _ = select_log_lines(read_virtual_logs(run.path)[0], first_ns, last_ns)
@@ -324,7 +320,7 @@ class _ServerStoryReader(_StoryReader):
                 history, {str(proving.get("key")) for proving in first.operations}
             )
         events = server_events(history, run.statuses, self.scenario, log_lines, narrator, last_ns)
-        return in_order([*events, *finding_events(run.results.findings, narrator)])
+        return in_order([*events, *finding_events(run.results.findings)])
 
     def _limitation(self) -> str:
         keys = "Only the operations on the keys of the first finding are shown. " if self._other_operations else ""

@@ -17,7 +17,7 @@ any screen. It needs no script, and can be selected and printed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count
 
@@ -296,11 +296,10 @@ def _operation_lanes(
     axis: TimeAxis, proof: Sequence[DisplayedOperation], others: Sequence[DisplayedOperation], has_replicas: bool
 ) -> list[Lane]:
     """Return a lane for each replica, or else for each client. The lanes of the proof are in order of their first call."""
-    lane_of: Callable[[DisplayedOperation], str] = (
-        (lambda operation: operation.replica or _UNKNOWN_REPLICA)
-        if has_replicas
-        else (lambda operation: operation.client)
-    )
+
+    def lane_of(operation: DisplayedOperation) -> str:
+        return (operation.replica or _UNKNOWN_REPLICA) if has_replicas else operation.client
+
     has_several_keys = len({operation.key for operation in proof}) > 1
     rows_by_lane: dict[str, list[Row]] = {}
     for operation in sorted(proof, key=lambda operation: operation.call):

@@ -179,7 +179,7 @@ class _DiagramBuilder:
     def _remark(self, row: StoryRow) -> str:
         narrator = self.story.narrator
         remarks = [*narrator.arrivals(row.first.time_ns, row.deliveries), *narrator.mishaps(row.deliveries)]
-        return f"{'; '.join(remarks)}{row.repetition(narrator)}".strip()
+        return f"{'; '.join(remarks)}{row.repetition()}".strip()
 
     def _unfolded(self, row: StoryRow) -> list[str]:
         lines = []
