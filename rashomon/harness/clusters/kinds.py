@@ -5,10 +5,10 @@
     local     a `System` class             `hosts/processes.py`          `networks/proxies.py`
     local     external, with `run`         `hosts/processes.py`          `networks/namespaces.py`
     local     external, with `start`       `rashomon/start_lines/`       the same
-    local     external, with `compose`     `hosts/compose_services.py`   `networks/between_containers.py`
     local     external, with `addresses`   `hosts/running.py`            `networks/namespaces.py`, or `proxies.py`
     local     database URL                 `hosts/running.py`            the same, or `direct.py` for a socket or a file
     docker    built-in                     `hosts/containers.py`         `networks/proxies_in_container.py`
+    docker    external, with `compose`     `hosts/compose_services.py`   `networks/between_containers.py`
 
 Network namespaces need Linux and the permission to create them. Where two networks are listed, proxies are the
 fallback.
