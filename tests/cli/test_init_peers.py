@@ -74,6 +74,20 @@ def test_a_service_that_joins_is_a_replica_but_a_client_is_not(commands: list[st
     assert replicas_of(guessed(services)) == replicas
 
 
+@pytest.mark.parametrize(
+    ("replicas", "ports"),
+    [("primary backup1 backup2", "[]"), ("kv kv-backup", "[]"), ("coordinator worker1 worker2", "[5000]")],
+)
+def test_replicas_that_name_only_a_proxy_are_found_despite_their_names(replicas: str, ports: str) -> None:
+    services = [f"{name}: {{build: ., environment: {{PEER: 'chaos:1'}}, expose: {ports}}}" for name in replicas.split()]
+    others = [
+        "chaos: {image: ghcr.io/shopify/toxiproxy}",
+        "backup: {build: ., command: dump}",
+        "mail-worker: {build: ., environment: {MODE: mail}}",
+    ]
+    assert replicas_of(guessed("\n".join(services + others))) == replicas
+
+
 MYSQL = """
     db1: &db {image: mysql, environment: {MYSQL_ROOT_PASSWORD: example}}
     db2: *db

@@ -56,6 +56,7 @@ class Guess:
             role, *other_roles = {self.roles[name] for name in peers}
             if other_roles or role not in SERVER_ROLES:  # the names have suggested these roles
                 self.roles |= dict.fromkeys(peers, Role.APPLICATION)
+        self.roles |= {service.name: Role.APPLICATION for service in services if self._is_further_instance(service)}
         self.databases = [service for service in services if self.roles[service.name] is Role.DATABASE]
         if Role.APPLICATION not in self.roles.values():
             self.roles |= {service.name: Role.APPLICATION for service in services if self._has_misleading_name(service)}
@@ -144,6 +145,15 @@ class Guess:
             return protocol != "http", protocol != "", not is_declared, is_other, port not in hints
 
         return min([*hints, *service.ports], key=unlikelihood, default=None)
+
+    def _is_further_instance(self, service: ComposeService) -> bool:
+        """Return whether a service such as `backup1` runs an application's server. Behind a proxy, peers do not name each other."""
+        return self.roles[service.name] in (Role.TOOL, Role.WORKER) and any(
+            self.roles[other.name] is Role.APPLICATION
+            and (service.image, _build(service), _program(service)) == (other.image, _build(other), _program(other))
+            and (_stem(service) == _stem(other) or service.ports == other.ports != [])
+            for other in self.services
+        )
 
     def _has_misleading_name(self, service: ComposeService) -> bool:
         """Return whether a service such as `login-proxy` looks like an application, except for a word in its name."""
