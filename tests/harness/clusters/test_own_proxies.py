@@ -55,6 +55,7 @@ def test_a_proxy_belongs_to_the_one_replica_at_the_end_of_its_chain(project):
     outer = {first: "left:80", second: f"inner:{third}", to_database: "db:5432", to_any: "any:80"}
     proxies = project({"outer": outer, "inner": {third: "10.0.0.2:80"}}, others=["db"])
     assert proxies.read() == {("outer", first): "n1", ("outer", second): "n2", ("inner", third): "n2"}
+    assert proxies.containers == {"outer", "inner"}
     known = [("client", "outer", to_any), ("inner", "n2", 80), ("n1", "outer", second), ("n1", "outer", to_database)]
     assert proxies.describe_unattributed(known) is None
     assert "of the service outer leads to n1 and n2" in proxies.describe_unattributed([*known, ("n2", "outer", to_any)])

@@ -6,12 +6,14 @@ import json
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path, PurePath
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.explore import explore_command
+from rashomon.faults.services import ServiceMap
 from rashomon.harness.campaign.load import load_campaign, names_external_system
 from rashomon.harness.engine.watched_triggers import contains
 from rashomon.harness.errors import BadInput
@@ -22,7 +24,7 @@ from rashomon.harness.explore.real.resume import campaign_path, find_resumption,
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import REPETITIONS
 from rashomon.harness.explore.real.trials import RunOutcome
-from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern
+from rashomon.harness.explore.real.trigger_events import TriggerEventCounter, file_pattern, line_pattern
 from rashomon.secrets.redact import reread_environment
 from tests.support.search_runs import subjects_of
 from tests.support.snapshots import wording
@@ -381,6 +383,27 @@ def test_a_line_becomes_a_pattern_that_finds_it(line, pattern, monkeypatch, requ
     reread_environment()
     assert line_pattern(line) == pattern
     assert pattern is None or contains(line, pattern)
+
+
+def test_no_trigger_is_learned_from_the_log_of_a_projects_own_proxy(tmp_path):
+    line_by_container = {"n1": "copied an entry", "db": "wrote a checkpoint", "toxiproxy": "Accepted client"}
+    for name in line_by_container:
+        (tmp_path / name).touch()
+    cluster = SimpleNamespace(
+        replicas=("n1",),
+        services=ServiceMap(others=("db", "toxiproxy")),
+        network=SimpleNamespace(own_proxy_containers={"toxiproxy"}),
+        host=SimpleNamespace(log_file=tmp_path.joinpath),
+        system=SimpleNamespace(has_local_files=False),
+    )
+    counter = TriggerEventCounter()
+    task = counter.observe(cluster)
+    next(task)
+    for name, line in line_by_container.items():
+        (tmp_path / name).write_text(f"{line}\n")
+    task.send(False)
+    task.close()
+    assert set(counter.counts) == {(("log", "copied an entry"),), (("log", "wrote a checkpoint"),)}
 
 
 @pytest.mark.parametrize(

@@ -38,6 +38,10 @@ class OwnProxies:
         self._connect_from = connect_from
         self._upstreams_by_proxy: dict[Endpoint, list[Endpoint]] = {}
 
+    @property
+    def containers(self) -> frozenset[str]:
+        return frozenset(proxy.container for proxy in list(self._upstreams_by_proxy))
+
     def read(self) -> dict[Endpoint, str]:
         """Return the replica behind each proxy that leads to exactly one. A server that is down keeps its known proxies."""
         for name in self._host.networks.keys() - self._replicas:

@@ -57,7 +57,9 @@ class TriggerEventCounter:
             with ExitStack() as stack:
                 host = cluster.host
                 with_files = cluster.replicas if cluster.system.has_local_files else ()
-                logs = [stack.enter_context(closing(LogWatch(host.log_file(name)))) for name in targets_of(cluster)]
+                # A fault hits the container that logs the line, and Toxiproxy forgets its proxies when it is killed.
+                names = [name for name in targets_of(cluster) if name not in cluster.network.own_proxy_containers]
+                logs = [stack.enter_context(closing(LogWatch(host.log_file(name)))) for name in names]
                 directories = [stack.enter_context(closing(DirectoryWatch(host.paths(name)[1]))) for name in with_files]
                 while not (yield Wait(_POLL_SECONDS)):
                     for log in logs:
