@@ -147,7 +147,7 @@ class Guess:
         return min([*hints, *service.ports], key=unlikelihood, default=None)
 
     def _is_further_instance(self, service: ComposeService) -> bool:
-        """Return whether a service such as `backup1` runs an application's server. Behind a proxy, peers do not name each other."""
+        """Return whether a service such as `backup1` runs the same server as an application."""
         return self.roles[service.name] in (Role.TOOL, Role.WORKER) and any(
             self.roles[other.name] is Role.APPLICATION
             and (service.image, _build(service), _program(service)) == (other.image, _build(other), _program(other))
