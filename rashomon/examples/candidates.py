@@ -26,7 +26,6 @@ from rashomon.examples.request_words import (
     words_in,
     words_in_headers,
 )
-from rashomon.examples.scores import is_route, key_score, pair_score, swap_score
 from rashomon.examples.vocabulary import (
     COMMAND_FIELDS,
     COMPARING,
@@ -35,6 +34,8 @@ from rashomon.examples.vocabulary import (
     KEY_FIELD,
     QUESTIONS,
     READING,
+    ROUTE,
+    SAMPLE_KEY,
     STATUS,
     STRONG,
     SWAPPING,
@@ -69,12 +70,12 @@ class _KeyPlace(NamedTuple):
 
     def matches(self, other: _KeyPlace) -> bool:
         """Return whether a write and a read with these places seem to concern the same data."""
-        is_likely = key_score(self.key) >= 0 and key_score(other.key) > 0
+        is_likely = _key_score(self.key) >= 0 and _key_score(other.key) > 0
         return self.subject == other.subject or (self.key.text == other.key.text and is_likely)
 
 
 def _place_of(write: Candidate) -> _KeyPlace:
-    word_by_text = {word.text: word for word in sorted(words_in(write.example), key=key_score)}
+    word_by_text = {word.text: word for word in sorted(words_in(write.example), key=_key_score)}
     return _KeyPlace.of(write.example, word_by_text[write.sample_key], word_by_text[write.sample_value])
 
 
@@ -166,7 +167,7 @@ def _writes(examples: Sequence[Example]) -> list[Candidate]:
             continue
         words = words_in(example)
         pairs = [
-            (pair_score(example, key, value) + 2 * (key.text in read_keys), key, value)
+            (_pair_score(example, key, value) + 2 * (key.text in read_keys), key, value)
             for key, value in permutations(words, 2)
             if not overlap(key, value)
         ]
@@ -213,10 +214,10 @@ def _possible_reads(examples: Sequence[Example]) -> Iterator[tuple[Example, Requ
     # Some stores take every request as a POST. Such a read has only a key.
     posts = [example for example in examples if example.method == "POST" and _sends_only_key(example)]
     for example in (
-        [*reads, *posts] if not any(key_score(key) > 2 for read in reads for key in words_in(read)) else reads
+        [*reads, *posts] if not any(_key_score(key) > 2 for read in reads for key in words_in(read)) else reads
     ):
-        keys = sorted(words_in(example), key=lambda key: -key_score(key))
-        plausible = [key for key in keys if key_score(key) >= key_score(keys[0]) - _MAX_SCORE_GAP]
+        keys = sorted(words_in(example), key=lambda key: -_key_score(key))
+        plausible = [key for key in keys if _key_score(key) >= _key_score(keys[0]) - _MAX_SCORE_GAP]
         yield from ((example, key) for key in plausible[: _MAX_PER_EXAMPLE // 2])
 
 
@@ -228,9 +229,9 @@ def _sends_only_key(example: Example) -> bool:
 def read_candidates(examples: Sequence[Example], write: Candidate) -> list[Candidate]:
     """Return the possible reads for a write: the matching examples, others that read data, and derived ones."""
     others = [
-        (key_score(key), _candidate(example, key=key))
+        (_key_score(key), _candidate(example, key=key))
         for example, key in _possible_reads(examples)
-        if key_score(key) > 0 and example.method == "GET" and not (READING | DATA).isdisjoint(words_of(example.route))
+        if _key_score(key) > 0 and example.method == "GET" and not (READING | DATA).isdisjoint(words_of(example.route))
     ]
     return _distinct([*matching_reads(examples, write), *_best(others, _MAX_PER_EXAMPLE // 2), *_derived_reads(write)])
 
@@ -243,7 +244,7 @@ def matching_reads(examples: Sequence[Example], write: Candidate) -> list[Candid
         read_place = _KeyPlace.of(example, key)
         if place.matches(read_place) and (read := _candidate(example, key=key)):
             closeness = 2 * (key.text == write.sample_key) + 4 * (read_place.subject == place.subject)
-            scored.append((key_score(key) + closeness + 6 * _strength(read), read))
+            scored.append((_key_score(key) + closeness + 6 * _strength(read), read))
     return _best(scored, _MAX_READS)
 
 
@@ -285,7 +286,7 @@ def delete_candidates(deletions: Sequence[Example], known: Sequence[Candidate]) 
         return (
             term in known_terms
             or term in (*DELETING, *COMMAND_FIELDS)
-            or is_route(term)
+            or _is_route(term)
             or bool(KEY_FIELD.fullmatch(term) and "key" not in term)
         )
 
@@ -294,7 +295,7 @@ def delete_candidates(deletions: Sequence[Example], known: Sequence[Candidate]) 
         for key in _key_words(example, known):
             candidate = _candidate(example, key=key)
             if candidate and all(map(is_harmless, _terms(candidate))) and not _may_name_other_key(candidate, known):
-                scored.append((key_score(key), candidate))
+                scored.append((_key_score(key), candidate))
     return _best(scored, _MAX_CHANGES)
 
 
@@ -327,7 +328,7 @@ def cas_candidates(examples: Sequence[Example], known: Sequence[Candidate]) -> l
     scored = []
     for example in examples:
         is_likely = mentions_cas(example)
-        key = max(_key_words(example, known), key=key_score, default=None)
+        key = max(_key_words(example, known), key=_key_score, default=None)
         if key is None:
             continue
         is_like_write = _KeyPlace.of(example, key).subject == _place_of(known[0]).subject and not _may_read(example)
@@ -339,11 +340,11 @@ def cas_candidates(examples: Sequence[Example], known: Sequence[Candidate]) -> l
         values = [
             word
             for word in (*words, *words_in_headers(example))
-            if not (word.is_name or overlap(word, key) or is_route(word.text) or _is_verb(word))
+            if not (word.is_name or overlap(word, key) or _is_route(word.text) or _is_verb(word))
         ]
         for old, new in permutations(values, 2):
             if not overlap(old, new):
-                score = 20 * is_likely + swap_score(old, new)
+                score = 20 * is_likely + _swap_score(old, new)
                 scored.append((score, _candidate(example, key=key, old=old, new=new)))
     return _best(scored, _MAX_CHANGES)
 
@@ -359,9 +360,9 @@ def _key_words(example: Example, known: Sequence[Candidate]) -> Iterator[Request
     for word in words_in(example):
         is_in_place = not word.in_body and any(path.startswith(example.path[: word.start] + "{key}") for path in paths)
         is_in_place |= isinstance(example, CommandExample) and example.route.split("/")[2:3] == [word.text]
-        is_fixed = word.is_name or _is_verb(word) or is_route(word.text)
+        is_fixed = word.is_name or _is_verb(word) or _is_route(word.text)
         if " " not in word.text and (
-            word.text in sample_keys or (not is_fixed and (is_in_place or key_score(word) > 2))
+            word.text in sample_keys or (not is_fixed and (is_in_place or _key_score(word) > 2))
         ):
             yield word
 
@@ -466,7 +467,7 @@ def _repetitions(example: Example, key: RequestWord | None, taken: Collection[Re
         if (
             is_same
             and not may_be_option
-            and not is_route(word.text)
+            and not _is_route(word.text)
             and not any(overlap(word, other) for other in taken)
         ):
             yield word
@@ -477,3 +478,35 @@ def _is_valid(candidate: Candidate) -> bool:
         return placeholders_of(candidate.example, candidate.operation) <= MARK_BY_PLACEHOLDER.keys()
     except ValidationError:
         return False
+
+
+# ---- How likely a word is the key or a value. The scores only order the experiments.
+
+
+def _is_route(text: str) -> bool:
+    return text.lower() in DATA | WRITING | READING or ROUTE.fullmatch(text.lower()) is not None
+
+
+def _key_score(word: RequestWord) -> int:
+    score = 3 if SAMPLE_KEY.fullmatch(word.text) else 0
+    score += 5 if KEY_FIELD.fullmatch(word.field) and not word.is_name else 0
+    score += 2 if word.is_last and not word.in_body else 0
+    score -= 4 if _is_route(word.text) or VALUE_FIELD.fullmatch(word.field) else 0
+    return score - (4 if word.is_name and word.text.lower() in ("key", "value") else 0)
+
+
+def _value_score(word: RequestWord) -> int:
+    score = 5 if VALUE_FIELD.fullmatch(word.field) else 0
+    score += 2 if word.is_last else 0
+    score += 2 if word.in_body else 0
+    return score - (6 if word.is_name or _is_route(word.text) else 0)
+
+
+def _pair_score(example: Example, key: RequestWord, value: RequestWord) -> int:
+    is_next_argument = not (key.in_body or value.in_body) and example.path[key.end : value.start].strip("'\"").isspace()
+    return _key_score(key) + _value_score(value) + (3 if is_next_argument else 0)
+
+
+def _swap_score(old: RequestWord, new: RequestWord) -> int:
+    score = 5 if COMPARING.search(old.field.lower()) else 0
+    return score + (1 if old < new else 0)

@@ -5,11 +5,12 @@ These experiments come last, because a store with a bug may not recover from the
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from itertools import product
 
-from rashomon.examples.auxiliaries import find_auxiliaries
+from rashomon.examples.forms import StoreForms
 from rashomon.examples.key_probe import KeyProbe, Unconfirmed, WrittenKey
 from rashomon.examples.queues import survey_queue
 from rashomon.examples.responses import FaultResponses
@@ -19,7 +20,7 @@ from rashomon.faults import timing
 from rashomon.faults.cluster import Mode
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.history.new_responses import PresumedOutcome
-from rashomon.harness.history.response_patterns import is_of_command
+from rashomon.harness.history.response_patterns import WILDCARD, as_text, is_of_command
 from rashomon.harness.systems.http.observed import ObservedResponse
 
 _FAILOVER_SECONDS = 5.0
@@ -31,6 +32,7 @@ _ELECTION_SECONDS = 45.0
 _JOIN_SECONDS = 20.0
 _RESTART_SECONDS = 5.0
 _ISOLATION_SECONDS = 2.0
+_MIN_SHARED_WORDS = 0.5
 _PAUSE_SECONDS = 0.2
 
 
@@ -46,10 +48,10 @@ class FaultTrials:
         self._writers: set[str] = set()
         self._without_effect: list[ObservedResponse] = []
         """The outputs of a new form for writes whose value no read has shown."""
-        self._first_responses: dict[str, float] = {}
-        """When each replica first responded to a write, since the latest kill or restart."""
+        self._responders: set[str] = set()
+        """The replicas that have responded to a write since the latest kill or restart."""
         self._first_writes: dict[str, float] = {}
-        """The same for the writes that were acknowledged."""
+        """When each replica first acknowledged a write since then."""
         self._failover_seconds = 0.0
         self._has_seen_talk = False
         self._has_failed_over = False
@@ -90,7 +92,7 @@ class FaultTrials:
             timing.sleep(max(timings.started_seconds + age_seconds - timings.seconds, 0.0))
 
     def _begin_measuring(self) -> float:
-        self._first_responses.clear()
+        self._responders.clear()
         self._first_writes.clear()
         return timing.monotonic()
 
@@ -133,7 +135,7 @@ class FaultTrials:
                 timing.sleep(_PAUSE_SECONDS)
                 self._begin_measuring()
                 self._send_round(replicas)
-                is_refusing = len(self._first_responses) == len(replicas) and not self._first_writes
+                is_refusing = len(self._responders) == len(replicas) and not self._first_writes
         with self._sender.cut_off(replicas, Mode.DROP):
             self._send_round(replicas)
         return self._writers
@@ -147,7 +149,7 @@ class FaultTrials:
         results = forms.shapes([*self._healthy.acknowledgments, *responses_of(self._healthy.missing)])
         # A replica that loses writes or reports missing keys serves its clients badly, which runs must see.
         serving = self._serving | {response.replica for response in failures if forms.of(response).shape in results}
-        return find_auxiliaries(forms, serving, failures)
+        return _find_auxiliaries(forms, serving, failures)
 
     def _prepare_changes(self) -> list[Callable[[], object]]:
         """Return a function for each delete and compare-and-set to send. Each has a key on which it should succeed."""
@@ -208,11 +210,10 @@ class FaultTrials:
             ]
         attempts = in_parallel(lambda send: send(), jobs)
         writes = attempts[: len(replicas)]
-        self._serving.update(
-            self._writers, (read.replica for read in attempts[len(replicas) :] if sender.has_value(read))
-        )
+        reads = attempts[len(replicas) :]
+        self._serving.update(self._writers, (read.replica for read in reads if sender.has_value(read)))
         self.responses.by_change["write"] += responses_of(writes)
-        for read in responses_of(read for read in attempts[len(replicas) :] if not sender.has_value(read)):
+        for read in responses_of(read for read in reads if not sender.has_value(read)):
             is_suspect = read.replica in self._may_lack_data
             (self.responses.reads_after_restart if is_suspect else self.responses.failed_reads).append(read)
         are_running = all(write.response for write in writes if write.replica in self._may_lack_data)
@@ -224,7 +225,7 @@ class FaultTrials:
         write = self._probe.send("write", key, value, replica)
         ended = timing.monotonic()
         if write.response:
-            self._first_responses.setdefault(replica, ended)
+            self._responders.add(replica)
         is_new = isinstance(write.outcome, PresumedOutcome)
         if is_new and self._probe.send("read", key, replica=replica).outcome.result == value:
             self.responses.stored += responses_of([write])
@@ -242,9 +243,38 @@ class FaultTrials:
     def _learn_varying(self, later: Survey, only_counts: bool) -> None:
         forms = self._sender.forms
         usual = [forms.of(response).fields.keys() for response in self._healthy.acknowledgments]
-        acknowledgments = [response for response in later.acknowledgments if forms.of(response).fields.keys() in usual]
         # A write may take effect despite an error, whose code must not pass for a counter.
         errors = list(map(forms.of, self._without_effect))
-        acknowledgments = [response for response in acknowledgments if forms.of(response) not in errors]
+        acknowledgments = [
+            response
+            for response in later.acknowledgments
+            if (form := forms.of(response)).fields.keys() in usual and form not in errors
+        ]
         forms.learn_varying(self._healthy.acknowledgments, acknowledgments, only_counts)
         forms.learn_varying(self._healthy.values, later.values, only_counts)
+
+
+def _find_auxiliaries(forms: StoreForms, serving: Collection[str], refusals: Sequence[ObservedResponse]) -> list[str]:
+    """Return the replicas that have only refused, and never in the words of a replica that has also served.
+
+    A follower may refuse everything too, but its refusal resembles that of another follower, which a failover has promoted.
+    """
+    words_by_replica: dict[str, set[frozenset[str]]] = {}
+    for response in refusals:
+        words_by_replica.setdefault(response.replica, set()).add(_words_of(forms, response))
+    of_followers = {words for replica in serving for words in words_by_replica.get(replica, ())}
+    return sorted(
+        replica
+        for replica, own in words_by_replica.items()
+        if replica not in serving and not any(_are_alike(words, other) for words in own for other in of_followers)
+    )
+
+
+def _words_of(forms: StoreForms, response: ObservedResponse) -> frozenset[str]:
+    form = forms.of(response)
+    text = WILDCARD.sub(" ", " ".join(map(as_text, form.fields.values())))
+    return frozenset([str(form.status), *re.findall(r"[a-z]+", text.lower())])
+
+
+def _are_alike(words: frozenset[str], others: frozenset[str]) -> bool:
+    return len(words & others) >= _MIN_SHARED_WORDS * len(words | others)

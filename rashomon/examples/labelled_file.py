@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from rashomon.examples.command_servers import join_arguments
 from rashomon.examples.credentials import Credentials
@@ -20,9 +20,7 @@ _HEADING = """\
 """
 
 
-class LabelledRequest(NamedTuple):
-    label: str
-    candidate: Candidate
+LabelledRequest = tuple[str, Candidate]
 
 
 def best_guesses(lines: LabelledLines) -> list[LabelledRequest]:
@@ -34,7 +32,7 @@ def best_guesses(lines: LabelledLines) -> list[LabelledRequest]:
     by_label["read"] = reads
     by_label |= {f: lines.candidates(f, first + reads)[:1] for f in ("delete", "cas") if lines.shown(f)}
     by_label["leader"] = lines.candidates("leader")[:1]
-    return [LabelledRequest(label, request) for label, requests in by_label.items() for request in requests]
+    return [(label, request) for label, requests in by_label.items() for request in requests]
 
 
 def sample_file(program: str) -> str:

@@ -216,17 +216,15 @@ def _confirmed(
     role: LearnedRole | None,
 ) -> Iterator[LabelledRequest]:
     """Yield the requests that the experiments have chosen."""
-    yield from (LabelledRequest("setup", step) for step in sender.setup)
+    yield from (("setup", step) for step in sender.setup)
     by_label = {
         "create": requests.creation.create if requests.creation else None,
         "enqueue" if requests.is_queue else "write": requests.write,
         "dequeue" if requests.is_queue else "read": requests.read,
     }
-    yield from (
-        LabelledRequest(label, requests.variation.apply(request)) for label, request in by_label.items() if request
-    )
-    yield from (LabelledRequest(f, change.candidate) for f, change in changes.by_function.items())
-    yield from (LabelledRequest("leader", request) for request in _used_for_role(lines, role))
+    yield from ((label, requests.variation.apply(request)) for label, request in by_label.items() if request)
+    yield from ((f, change.candidate) for f, change in changes.by_function.items())
+    yield from (("leader", request) for request in _used_for_role(lines, role))
 
 
 def _used_for_role(lines: LabelledLines, role: LearnedRole | None) -> list[Candidate]:

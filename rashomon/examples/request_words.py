@@ -70,7 +70,7 @@ def words_in(example: Example) -> list[RequestWord]:
 def words_in_headers(example: Example) -> Iterator[RequestWord]:
     for name, text in example.headers.items():
         if name not in USUAL_HEADERS and (match := re.search(r'[^"]+(?="?$)', text)):
-            yield RequestWord(False, match.start(), match.end(), match[0], name, header=name)
+            yield RequestWord(False, *match.span(), match[0], name, header=name)
 
 
 def _words_in_url(text: str, in_body: bool) -> Iterator[RequestWord]:
@@ -81,7 +81,7 @@ def _words_in_url(text: str, in_body: bool) -> Iterator[RequestWord]:
         previous = match[0]
         is_name = text.startswith("=", match.end())
         is_last = match.end() in (end, len(text))
-        yield RequestWord(in_body, match.start(), match.end(), match[0], field, is_name, is_last)
+        yield RequestWord(in_body, *match.span(), match[0], field, is_name, is_last)
 
 
 def _words_in_arguments(text: str) -> Iterator[RequestWord]:
@@ -126,14 +126,12 @@ def _words_in_json(body: str) -> Iterator[RequestWord]:
         rest = body[match.end() :].lstrip()
         is_last = not rest.strip("]} \n\t")
         if match[1] is None:
-            yield RequestWord(True, match.start(), match.end(), match[0], field, is_last=is_last, is_literal=True)
+            yield RequestWord(True, *match.span(), match[0], field, is_last=is_last, is_literal=True)
         elif rest.startswith(":"):
             field = match[1]
-            yield RequestWord(True, match.start(1), match.end(1), match[1], is_name=True)
+            yield RequestWord(True, *match.span(1), match[1], is_name=True)
         else:
-            yield from _words_in_string(
-                RequestWord(True, match.start(1), match.end(1), match[1], field, is_last=is_last)
-            )
+            yield from _words_in_string(RequestWord(True, *match.span(1), match[1], field, is_last=is_last))
 
 
 def _words_in_string(whole: RequestWord) -> Iterator[RequestWord]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from http import HTTPStatus
+from itertools import chain
 
 from rashomon.examples.forms import is_listed, quote
 from rashomon.examples.key_probe import SAMPLES, KeyProbe, LearnedChange, Unconfirmed, successful_response
@@ -24,7 +25,7 @@ def learn_cas(probe: KeyProbe, candidate: Candidate) -> LearnedChange:
     )
     mismatches, acknowledgments = _swap_values(probe)
     forms = probe.sender.forms
-    missing_keys = [key for group in _groups_of_missing_keys(probe) for key in group]
+    missing_keys = list(chain(*_groups_of_missing_keys(probe)))
     of_missing_keys = probe.change_missing_keys("cas", missing_keys, partial(_unused_values, probe))
     acknowledged = forms.entries(acknowledgments)
     mismatches += [response for response in of_missing_keys if not is_listed(response, acknowledged)]

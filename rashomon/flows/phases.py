@@ -128,17 +128,16 @@ class FlowPhases(Phases):
             if names[-1] not in http.flows:  # the recording comes first, because it needs the initial data
                 now = time.monotonic()
                 share_ends = min(self._share_ends, now + (self._deadline - now) / len(plans))
-                history.append(flow_event(self._search_recording(plans.pop(), context, replicas, share_ends)))
+                history.append(flow_event(self._search_recording(plans.pop(), options, context, replicas, share_ends)))
             if plans:
-                self._search_written_flows(plans, context, replicas)
+                self._search_written_flows(plans, options, context, replicas)
 
     def _search_recording(
-        self, plan: FlowPlan, context: TrialContext, replicas: list[str], share_ends: float
+        self, plan: FlowPlan, options: FlowsOptions, context: TrialContext, replicas: list[str], share_ends: float
     ) -> FlowEnd:
         # Importing the package `docker` would slow down every run.
         from rashomon.flows.recordings.search import RecordingSearch
 
-        options = cast(FlowsOptions, self._workload.options)
         settings = context.sender.http.recording
         assert settings is not None
         recording = recording_of(cast(ExternalSystem, self._cluster.system))
@@ -156,8 +155,9 @@ class FlowPhases(Phases):
         )
         return search.run()
 
-    def _search_written_flows(self, plans: list[FlowPlan], context: TrialContext, replicas: list[str]) -> None:
-        options = cast(FlowsOptions, self._workload.options)
+    def _search_written_flows(
+        self, plans: list[FlowPlan], options: FlowsOptions, context: TrialContext, replicas: list[str]
+    ) -> None:
         sender = context.sender
         traffic = context.traffic
         flows = sender.http.flows

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import json
 import secrets
 import threading
 import time
@@ -11,19 +12,17 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from rashomon.flows.action_values import ActionValues
 from rashomon.flows.checkers.fields import json_or_text
 from rashomon.flows.checkers.refusals import describe_response, is_success
 from rashomon.flows.database.client import SqlError
 from rashomon.flows.database.observers import DatabaseObservers
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.engine.assertions import run_command
-from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, ObservedValue, PlannedRequest
+from rashomon.harness.history.flow_trials import ActionResponse, FlowTrial, Lookup, ObservedValue, PlannedRequest
 from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.executables.http_requests import NotDone
@@ -128,6 +127,12 @@ class TrialSteps(ABC):
         """Complete a trial's responses, or reject the trial if it must not count. This follows the last observation."""
 
 
+class _SentAction(NamedTuple):
+    action: str
+    began: int
+    response: StepResponse
+
+
 class WrittenSteps(TrialSteps):
     """Executes the steps of a written flow, and keeps the values that they save."""
 
@@ -135,7 +140,8 @@ class WrittenSteps(TrialSteps):
         super().__init__(sender)
         self._flow = flow
         self._saved = SavedValues(sender.http, {"unique": self.unique})
-        self._action_values = ActionValues(flow)
+        self._sent: list[_SentAction] = []
+        """Two requests of one action save their values under the same names."""
         self._renewed_users: set[str] = set()
 
     def set_up(self) -> None:
@@ -180,20 +186,37 @@ class WrittenSteps(TrialSteps):
             outcome = self._sender.send(request.replica, self._saved.operation(step))
             ended = self._sender.now()
             response = self._saved.record(step, outcome, keeps_saved=False)
-        self._action_values.add(request.action, began, response)
+        self._sent.append(_SentAction(request.action, began, response))
         body = _error_of(response) if response.status is None else response.body
         return ActionResponse(response.status, body, began, ended, response.location, response.request)
 
     def observe(self) -> dict[str, ObservedValue]:
         """Run the observers. Databases come last, so that they show all rows of a job that another observer saw finished."""
         written = self._flow.written_observers
-        state = {
-            name: self._action_values.observe(step, partial(self._run_observer, f"the observer {name}", step))
-            for name, step in written.items()
-        }
+        state = {name: self._observe(f"the observer {name}", step) for name, step in written.items()}
         with failing_step_on(SqlError):
             state |= self._sender.databases.observe(self._flow, self.unique)
         return {name: replace(seen, unix_time=time.time()) for name, seen in state.items()}
+
+    def _observe(self, title: str, step: HttpRequest | CommandStep) -> ObservedValue:
+        """Run an observer with each distinct set of the actions' values that it uses, or once if it uses none."""
+        names = step.placeholders & self._flow.saved_by_actions
+        if not names:
+            return self._run_observer(title, step, {})
+        actions = tuple(name for name, action in self._flow.actions.items() if names & action.save.keys())
+        requests = [sent for sent in self._sent if sent.action in actions]
+        of_all = {name: value for sent in requests for name, value in sent.response.saved.items()}
+        sources_by_values = defaultdict[str, list[int]](list)
+        for sent in requests:
+            if sent.response.saved and names <= of_all.keys():
+                values = {name: sent.response.saved.get(name, of_all[name]) for name in sorted(names)}
+                sources_by_values[json.dumps(values)].append(sent.began)
+        lookups = tuple(
+            Lookup(self._run_observer(title, step, json.loads(text)), tuple(sources))
+            for text, sources in sources_by_values.items()
+        )
+        errors = [f"{sent.action}: {sent.response.error}" for sent in requests if sent.response.error]
+        return ObservedValue(None, errors, saved_by=actions, lookups=lookups)
 
     def _run_observer(self, name: str, step: HttpRequest | CommandStep, values: Mapping[str, Any]) -> ObservedValue:
         if isinstance(step, CommandStep):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from rashomon.harness.systems.start_lines.lines import StartLine
@@ -24,10 +23,6 @@ class Lessons:
     """The replicas' lines whose server a later line may stop, or that have to start without the other replicas' files."""
     restarts: dict[int, StartLine] = field(default_factory=dict)
     """The lines that start a replica's server again, each with its key `starts` or `files_of`."""
-
-    def split(self, position: int, parts: Sequence[PastedLine]) -> None:
-        """Replace a line with its commands. No trial has come beyond it."""
-        self.lines[position : position + 1] = parts
 
 
 class NewLesson(Exception):

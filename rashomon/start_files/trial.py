@@ -442,7 +442,7 @@ class LinesTrial:
         if len(owners) > 1:
             self._errors.fail(owners[0], pasted, f"restarts {' and '.join(owners)}: write a line for each replica")
         if owners and newly_stopped and (parts := separate_commands(pasted)):
-            self._lessons.split(self._position, parts)
+            self._lessons.lines[self._position : self._position + 1] = parts  # no trial has come beyond this line
             raise NewLesson
         if owners:
             self._reject_uses(self._next_name, pasted, owners[0])

@@ -65,10 +65,17 @@ class ProjectCheckpoints:
         self._outside: dict[str, str] = {}
         self.services: list[str] = []
         """The SQL services."""
-        self.unrestored: dict[str, str] = {}
-        """A noun phrase for each service, table or path that can be neither restored nor observed."""
+
         self.unguarded: list[OutsideAccess] = []
         """The ways in which a request may reach an outside server unnoticed."""
+
+    @property
+    def unrestored(self) -> dict[str, str]:
+        """A noun phrase for each service, table or path that can be neither restored nor observed."""
+        unrestored = self._outside | (self._containers.unrestored if self._containers else {})
+        for store in self._stores():
+            unrestored |= store.unrestored
+        return unrestored
 
     def start(self) -> Checkpoint:
         """Install the journals, and return the initial checkpoint. After `NoTablesYet`, the call can be repeated."""
@@ -98,7 +105,7 @@ class ProjectCheckpoints:
             self._containers.start(stores, sql)
         except (ClusterError, OSError) as error:
             raise RestoreError(f"the project's data cannot be saved ({error}): fix that, or {USE_FLOWS}") from None
-        self._list_unrestored()
+
         if not self._rows:
             found = "".join(f"; {name} is {kind}" for name, kind in self.unrestored.items())
             raise RestoreError(
@@ -106,7 +113,7 @@ class ProjectCheckpoints:
             )
         for store in self._rows:
             store.save(INITIAL)
-        self._list_unrestored()
+
         self._saved = {Checkpoint(INITIAL)}
         return Checkpoint(INITIAL)
 
@@ -117,7 +124,7 @@ class ProjectCheckpoints:
     def save(self) -> Checkpoint:
         number = next(self._numbers)
         changed = [name for store in self._stores() for name in store.save(number)]
-        self._list_unrestored()
+
         new_tables = sorted(f"{table} in {store.service}" for store in self._rows for table in store.new_tables)
         checkpoint = Checkpoint(number, tuple(dict.fromkeys(changed)), tuple(new_tables))
         self._saved.add(checkpoint)
@@ -129,7 +136,6 @@ class ProjectCheckpoints:
             raise RestoreError("the checkpoint belongs to an earlier replay: replay the recording again")
         for store in self._stores():
             store.restore(checkpoint.number)
-        self._list_unrestored()
 
     def find_new_stores(self) -> None:
         """Add the stores that the application has created on their first use to `unrestored`."""
@@ -138,7 +144,6 @@ class ProjectCheckpoints:
             self._containers.find_sqlite()
         except ClusterError as error:
             raise RestoreError(f"the project's containers cannot be inspected ({error})") from None
-        self._list_unrestored()
 
     def unrestored_behind(self, tables: Iterable[WrittenTable]) -> set[str]:
         """Return the parts of `unrestored` that writes to these tables may change."""
@@ -182,11 +187,6 @@ class ProjectCheckpoints:
     def _stores(self) -> list[CheckpointStore]:
         """Return the stores with Redis last, so that a worker that gets a restored job finds its rows and files."""
         return [*self._rows, *(self._containers.stores if self._containers else ())]
-
-    def _list_unrestored(self) -> None:
-        self.unrestored = self._outside | (self._containers.unrestored if self._containers else {})
-        for store in self._stores():
-            self.unrestored |= store.unrestored
 
     def _has_sql_server(self, service: str) -> bool:
         with suppress(SqlError):  # an image with an unknown name can also have such a server

@@ -109,10 +109,9 @@ class RedisStore(CheckpointStore):
             commands = _removals(connection, [key for key in present if key not in wanted])
             written = []
             for key, value in wanted.items():
-                if key not in present or present[key].dump != value.dump:
-                    commands.append((key, ("RESTORE", key.name, value.ttl_ms, value.dump, "REPLACE")))
+                if differs := key not in present or present[key].dump != value.dump:
                     written.append(key)
-                elif 0 < present[key].ttl_ms < _EXPIRY_TOLERANCE_MS:  # it may expire before the next command
+                if differs or 0 < present[key].ttl_ms < _EXPIRY_TOLERANCE_MS:  # it may expire before the next command
                     commands.append((key, ("RESTORE", key.name, value.ttl_ms, value.dump, "REPLACE")))
                 elif value.ttl_ms:
                     commands.append((key, ("PEXPIRE", key.name, value.ttl_ms)))

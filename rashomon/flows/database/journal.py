@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import cycle
 from typing import Any, NamedTuple
 
 from rashomon.flows.database.client import SqlError
@@ -44,16 +45,12 @@ class RowChange(NamedTuple):
     new: Row | None
 
 
-class IdRanges:
-    """Gives each sequence of a run its own range of large numbers."""
+IdRanges = Iterator[int]
 
-    def __init__(self) -> None:
-        self._used = 0
 
-    def next_start(self) -> int:
-        start = _FIRST_ID + self._used % _RANGE_COUNT * _RANGE_SIZE
-        self._used += 1
-        return start
+def new_id_ranges() -> IdRanges:
+    """Return the starts of the ranges that give each sequence of a run its own large numbers."""
+    return cycle(range(_FIRST_ID, MAX_MOVED_ID, _RANGE_SIZE))
 
 
 class RowImage(NamedTuple):

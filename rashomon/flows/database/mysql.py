@@ -130,7 +130,7 @@ class MysqlJournal(RowJournal, RowRestorer):
         for table in self._tables.values():
             if table not in self._moved and table.has_wide_counter:
                 with suppress(SqlError):  # an open transaction uses the table, whose IDs then stay small
-                    self._client.execute(f"ALTER TABLE {table.quoted} AUTO_INCREMENT = {ranges.next_start()};")
+                    self._client.execute(f"ALTER TABLE {table.quoted} AUTO_INCREMENT = {next(ranges)};")
             self._moved.add(table)
 
     def read(self) -> list[RowChange]:

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.flows.database.client import SqlError, find_server
-from rashomon.flows.database.journal import IdRanges, RowJournal
+from rashomon.flows.database.journal import RowJournal, new_id_ranges
 from rashomon.flows.database.mysql import MysqlJournal
 from rashomon.flows.database.net_change import net_change
 from rashomon.flows.database.postgresql import PostgresJournal
@@ -35,7 +35,7 @@ class DatabaseObservers:
         self._keeping_ids = {step.database for step in written if step.keep_ids}
         self._stores = cluster.system.stores() if isinstance(cluster.system, ComposeSystem) else {}
         self._journals: dict[str, RowJournal] = {}
-        self.id_ranges = IdRanges()
+        self.id_ranges = new_id_ranges()
         self._trial = ""
         self._began = 0.0
         self._setup_entries: dict[str, set[str]] = {}

@@ -152,7 +152,7 @@ class _JournaledDatabase:
         for (oid,) in self.client.query(_MOVABLE_SEQUENCES):
             if oid not in self._moved_oids:
                 is_small = f"coalesce(pg_sequence_last_value({oid}), 0) < {MIN_DISTINCT_ID}"
-                self.client.query(f"SELECT json_build_array(setval({oid}, {ranges.next_start()})) WHERE {is_small};")
+                self.client.query(f"SELECT json_build_array(setval({oid}, {next(ranges)})) WHERE {is_small};")
                 self._moved_oids.add(oid)
         self._may_have_new_sequences = False
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from urllib.parse import unquote
 
 from rashomon.flows.har.exchanges import LiteralRequest, LiteralResponse
@@ -13,13 +13,16 @@ SESSION_COOKIE = re.compile(r"(?i)sess|sid$|auth|token|jwt")
 
 
 def sent_cookies(request: LiteralRequest) -> dict[str, str]:
-    pairs = (pair.partition("=") for pair in request.headers.get("cookie", "").split(";"))
-    return {name.strip(): value.strip() for name, equals, value in pairs if equals}
+    return _parse(request.headers.get("cookie", "").split(";"))
 
 
 def received_cookies(response: LiteralResponse) -> dict[str, str]:
     """Return the cookies that a response sets, whether or not they have expired since. See `live_cookies`."""
-    pairs = (text.partition(";")[0].partition("=") for header, text in response.headers if header == "set-cookie")
+    return _parse(text.partition(";")[0] for header, text in response.headers if header == "set-cookie")
+
+
+def _parse(cookies: Iterable[str]) -> dict[str, str]:
+    pairs = (cookie.partition("=") for cookie in cookies)
     return {name.strip(): value.strip() for name, equals, value in pairs if equals}
 
 

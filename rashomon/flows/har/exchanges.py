@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from rashomon.harness.history.flow_trials import READING_METHODS
+
 
 class LiteralRequest(NamedTuple):
     """A request that is sent as it is."""
@@ -15,6 +17,10 @@ class LiteralRequest(NamedTuple):
     headers: dict[str, str]
     """The names are in lower case."""
     body: bytes
+
+    @property
+    def is_reading(self) -> bool:
+        return self.method in READING_METHODS
 
 
 class LiteralResponse(NamedTuple):

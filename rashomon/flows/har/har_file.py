@@ -103,14 +103,14 @@ def read_entries(path: Path) -> list[HarEntry]:
         parsed = None
         try:
             parsed = json.loads(bytes(raw).decode(errors="surrogateescape")) if isinstance(raw, msgspec.Raw) else raw
-            if entry := _convert(msgspec.convert(parsed, _HarExchange, strict=False), path.parent):
-                entries.append(entry)
+            entry = _convert(msgspec.convert(parsed, _HarExchange, strict=False), path.parent)
         except (msgspec.ValidationError, ValueError, OverflowError, RecursionError) as error:
             # The other errors may quote a secret.
             reason = error if isinstance(error, msgspec.ValidationError) else "malformed time, method, URL or body"
             problem = f"entry {number} is not valid HAR ({reason}): export the recording again"
-            if entry := _malformed_entry(parsed, path, problem):
-                entries.append(entry)
+            entry = _malformed_entry(parsed, path, problem)
+        if entry:
+            entries.append(entry)
     entries.sort(key=lambda entry: entry.time)
     return list(_without_forwarded(entries))
 
@@ -205,21 +205,19 @@ def _convert(exchange: _HarExchange, directory: Path) -> HarEntry | None:
         is_websocket,
         is_incomplete or (not body and "multipart/" in headers.get("content-type", "")),
         time + timedelta(milliseconds=duration) if recorded.is_from_service_worker else None,
-        _is_split_form(exchange.request, headers, status),
+        _is_split_form(method, exchange.request.post_data, headers, status),
     )
 
 
-def _is_split_form(request: _HarRequest, headers: dict[str, str], status: int | None) -> bool:
+def _is_split_form(method: str, posted: _HarBody | None, headers: dict[str, str], status: int | None) -> bool:
     content_type = headers.get("content-type", "")
-    posted = request.post_data
-    if request.method.upper() == "GET":
+
+    if method == "GET":
         has_body = posted is not None and bool(posted.text or posted.params)
         is_form = "urlencoded" in content_type or "multipart/" in content_type
         return has_body and is_form and "content-length" not in headers
     lacks_body = posted is None and headers.get("content-length") != "0"
-    return (
-        request.method.upper() == "POST" and lacks_body and "urlencoded" in content_type and status in range(300, 400)
-    )
+    return method == "POST" and lacks_body and "urlencoded" in content_type and status in range(300, 400)
 
 
 def _header_lines(headers: list[_HarPair]) -> Iterator[tuple[str, str]]:

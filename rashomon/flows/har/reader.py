@@ -25,7 +25,6 @@ from rashomon.flows.har.secrets import (
 )
 from rashomon.flows.har.users import BrowserUser, UserTracker
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.secrets.redact import learn_issued, learn_secrets
 
@@ -106,7 +105,7 @@ def _read(files: tuple[_HarVersion, ...], port: int, origins: tuple[str, ...]) -
                 left_out["WebSockets"].append(route_of(entry.request, secrets))
             elif _origin_of(entry) in (stated or [guessed]):
                 selected.append(entry)
-            elif entry.request.method not in READING_METHODS:
+            elif not entry.request.is_reading:
                 left_out["requests to other hosts"].append(route_of(entry.request, secrets, shows_host=True))
         _require_replayable(path, selected, secrets)
         tracker = UserTracker(selected)
@@ -147,7 +146,7 @@ def _read(files: tuple[_HarVersion, ...], port: int, origins: tuple[str, ...]) -
 
 
 def _require_replayable(path: Path, entries: Sequence[HarEntry], secrets: set[str]) -> None:
-    posted = {entry.request.body for entry in entries if entry.request.method not in READING_METHODS} - {b""}
+    posted = {entry.request.body for entry in entries if not entry.request.is_reading} - {b""}
     for entry in entries:
         if entry.problem:
             raise BadInput(f"{path}: {entry.problem}")
@@ -178,7 +177,7 @@ def _application_origin(entries: list[HarEntry], port: int) -> _WebOrigin | None
         site = Counter(_site(entry.host) for entry in pages or entries).most_common(1)[0][0]
         candidates = [entry for entry in entries if _site(entry.host) == site]
     requests = Counter(map(_origin_of, candidates))
-    writes = Counter(_origin_of(entry) for entry in candidates if entry.request.method not in READING_METHODS)
+    writes = Counter(_origin_of(entry) for entry in candidates if not entry.request.is_reading)
     hint = None if port in _DEFAULT_PORTS else port
     return max(writes or requests, key=lambda origin: (origin.port == hint, writes[origin], requests[origin]))
 

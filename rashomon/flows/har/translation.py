@@ -39,7 +39,6 @@ from rashomon.flows.har.secrets import (
     learn_response_secrets,
 )
 from rashomon.flows.har.values import ResponseMatcher, ValueMap
-from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.secrets.redact import redact
 
 _MIN_SESSION_LENGTH = 16
@@ -203,7 +202,7 @@ class Translator:
                     self._stated_scheme = "Bearer" if stated.value.lower() == "bearer" else stated.value
 
     def _learn_unmatched(self, recorded: RecordedRequest, fields: list[HttpField], user: _LiveUser) -> None:
-        may_create = recorded.request.method not in READING_METHODS  # a read may return IDs of the initial data
+        may_create = not recorded.request.is_reading  # a read may return IDs of the initial data
         values_by_key = defaultdict(set)
         for received in fields:
             is_new = (

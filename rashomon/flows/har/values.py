@@ -36,7 +36,6 @@ from rashomon.flows.har.names import (
     noun_of,
 )
 from rashomon.flows.har.secrets import is_token_name
-from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.history.operations import grouped
 
 _LARGE_ID_DIGITS = 8
@@ -135,7 +134,7 @@ class ResponseMatcher:
 
     def match(self, live: LiteralResponse) -> None:
         expected = self._recorded.response
-        is_result = self._recorded.request.method not in READING_METHODS
+        is_result = not self._recorded.request.is_reading
         for field in header_fields(expected):
             self._match_value(field, live.header(field.name), is_result)
         old = parse_json(expected.text)

@@ -18,7 +18,6 @@ from rashomon.flows.quiet_period import FIRST_QUIET_SECONDS, FixedQuietPeriod, Q
 from rashomon.flows.recordings.effects import Changes, EffectFilter
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.traffic import MIN_QUIET_SECONDS, RequestTraffic
-from rashomon.harness.history.flow_trials import READING_METHODS
 
 _LATE_SECONDS = 2.2
 _MAX_LONG_WAITS = 60
@@ -56,14 +55,14 @@ class LateWork:
         route = recorded.route
         if not self.is_learning:
             return traffic.wait_for_silence(self.seconds_of(route))
-        is_reading = recorded.request.method in READING_METHODS
-        writes = [sent.statement for sent in traffic.foreground(traffic.seen()) if sent.statement.writes]
+        is_reading = recorded.request.is_reading
+        writes = self._writes_in(traffic.seen())
         if writes and not is_reading:  # a page that marks notifications as read is no reason to wait for them
             self._effects.add_prompt(
-                self._changes(), {unqualified(table) for write in writes for table in write.tables}
+                self._changes(), {unqualified(table) for write in writes for table in write.statement.tables}
             )
         seen = traffic.wait_for_silence(self.seconds_of(route))
-        has_written = any(sent.statement.writes for sent in traffic.foreground(seen))
+        has_written = bool(self._writes_in(seen))
         may_wait_long = not is_reading and self._long_waits < _MAX_LONG_WAITS
         work = self._work_by_route[route]
         # A late write must not fall into the next request, where it would pass for a prompt write.
@@ -93,6 +92,9 @@ class LateWork:
         kind = QuietPeriod if self.has_work(route) else FixedQuietPeriod
         return self._period_by_route.setdefault(route, kind(self._traffic, self.seconds_of(route)))
 
+    def _writes_in(self, seen: Sequence[SeenExchange]) -> list[SeenExchange]:
+        return [sent for sent in self._traffic.foreground(seen) if sent.statement.writes]
+
     def _delays(self, route: str) -> list[float]:
         delays = self._work_by_route[route].delay_by_table.items()
         return [_MARGIN * seconds for table, seconds in delays if not self._effects.hides_late_writes(table)]
@@ -112,7 +114,7 @@ class LateWork:
 
     def _learn(self, work: _RouteWork, seen: Sequence[SeenExchange], responded: int, replica: str) -> None:
         traffic = self._traffic
-        writes = [sent for sent in traffic.foreground(seen) if sent.statement.writes]
+        writes = self._writes_in(seen)
         work.has_worker |= bool(traffic.links_of_workers(writes, replica))
         for sent in writes:
             if (delay := (traffic.time_of(sent) - responded) / 1e9) > 0:

@@ -17,7 +17,6 @@ from rashomon.flows.checkers.refusals import is_success
 from rashomon.flows.database.journal import RowChange
 from rashomon.flows.har.exchanges import RecordedRequest
 from rashomon.flows.recordings.replay import ReplayedRequest
-from rashomon.harness.history.flow_trials import READING_METHODS
 
 MAX_PARTNERS = 60
 """A request is paired with at most this many earlier requests, which keeps the time linear in the recording's length."""
@@ -136,7 +135,7 @@ def rank_pairs(requests: Sequence[ReplayedRequest]) -> list[RequestPair]:
 def rank_single_requests(requests: Sequence[ReplayedRequest]) -> list[RequestPair]:
     """Rank the requests for faults. Each half-done request costs a long wait, so logins and page views come last."""
     singles = (pair for pair in rank_pairs(requests) if pair.first is pair.second)
-    return sorted(singles, key=lambda pair: (pair.first.request.method in READING_METHODS, pair.first.has_password))
+    return sorted(singles, key=lambda pair: (pair.first.request.is_reading, pair.first.has_password))
 
 
 def count_distant_pairs(requests: Sequence[ReplayedRequest]) -> int:

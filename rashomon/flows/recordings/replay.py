@@ -31,7 +31,6 @@ from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.traffic import RequestTraffic
-from rashomon.harness.history.flow_trials import READING_METHODS
 from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.http.recording import RecordingSettings
 
@@ -70,7 +69,7 @@ class ReplayedRequest:
 
     @property
     def is_reading(self) -> bool:
-        return self.recorded.request.method in READING_METHODS
+        return self.recorded.request.is_reading
 
 
 class TrialStage(NamedTuple):
@@ -258,7 +257,7 @@ class RecordingReplay:
         if self.late_work.is_learning:
             self._note_stamps(recorded, self.effects.apply(changes), TrialPeriod(began_ns / 1e9, time.time()))
         may_have_written = written or any(changes.values()) or response.header("set-cookie")
-        after = self.checkpoints.save() if may_have_written or sent.method not in READING_METHODS else before
+        after = self.checkpoints.save() if may_have_written or not sent.is_reading else before
         outside = self.outside_hosts_since(began_ns)
         return ReplayedRequest(
             recorded,
@@ -284,7 +283,7 @@ class RecordingReplay:
 
     def _note_stamps(self, recorded: RecordedRequest, changes: Changes, period: TrialPeriod) -> None:
         renewed = kinds_of(renewals_in(changes, period, self.began_ns / 1e9))
-        if recorded.request.method in READING_METHODS or renewed != kinds_of(changes):
+        if recorded.request.is_reading or renewed != kinds_of(changes):
             self.effects.activity |= renewed
         self._stamps_by_request[recorded] = stamps_in(changes, period)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from rashomon.flows.database.client import SqlClient, SqlError, find_server
-from rashomon.flows.database.journal import MIN_DISTINCT_ID, IdRanges
+from rashomon.flows.database.journal import MIN_DISTINCT_ID, new_id_ranges
 from rashomon.flows.database.mysql import MysqlJournal
 from rashomon.flows.database.net_change import net_change
 from rashomon.flows.database.postgresql import PostgresJournal
@@ -146,7 +146,7 @@ def test_ids_get_distinct_ranges_and_the_application_reads_its_own_id(db):
     small = "smallint AUTO_INCREMENT PRIMARY KEY" if db.is_mysql else "smallserial"
     db.sql(f"CREATE TABLE tiny (id {small}); CREATE TABLE carts (id serial); CREATE TABLE bills (id serial);")
     db.journal.install()
-    db.journal.move_ids(IdRanges())
+    db.journal.move_ids(new_id_ranges())
     tables = "tiny", "carts", "bills"
     state = db.trial("".join(f"INSERT INTO {table} VALUES (DEFAULT);" for table in tables))
     tiny, cart, bill = (state[table]["inserted"][0]["id"] for table in tables)
@@ -213,7 +213,7 @@ def test_postgresql_names_the_tables_of_other_owners_if_the_login_is_no_superuse
             "CREATE TABLE theirs (id serial); CREATE TABLE ours (n int); ALTER TABLE ours OWNER TO clerk;"
         )
         assert db.trial("INSERT INTO ours VALUES (1);") == {"ours": {"inserted": [{"n": 1}]}}
-        db.journal.move_ids(IdRanges())
+        db.journal.move_ids(new_id_ranges())
         assert db.journal.unobserved == {"theirs": "permission denied for table theirs"}
 
 

@@ -13,7 +13,7 @@ from rashomon.flows.checkpoints import rows
 from rashomon.flows.checkpoints.rows import RowStore
 from rashomon.flows.checkpoints.store import INITIAL, RestoreError
 from rashomon.flows.database.client import SqlError
-from rashomon.flows.database.journal import MIN_DISTINCT_ID, IdRanges
+from rashomon.flows.database.journal import MIN_DISTINCT_ID, new_id_ranges
 from tests.flows.end_to_end import test_database_journals as journals
 from tests.harness.systems.end_to_end.test_compose_applications import docker
 from tests.support.database_services import database_service
@@ -172,7 +172,7 @@ def test_only_a_reset_repeats_ids(db):
         assert new_id() == 2
         store.restore(INITIAL)
         assert new_id() == 3
-        store.move_ids(IdRanges())
+        store.move_ids(new_id_ranges())
         assert new_id() > MIN_DISTINCT_ID
         store.reset()
         assert new_id() == 2
