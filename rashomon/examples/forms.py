@@ -29,6 +29,11 @@ class LearnedOperation:
     lists: dict[str, list[ListedResponse]] = field(default_factory=dict)
 
     @property
+    def results(self) -> list[ListedResponse]:
+        """The entries of all lists other than `refused`."""
+        return [entry for name, entries in self.lists.items() if name != "refused" for entry in entries]
+
+    @property
     def keys(self) -> dict[str, Any]:
         return self.request | {name: [entry.pattern for entry in entries] for name, entries in self.lists.items()}
 

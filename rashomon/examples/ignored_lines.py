@@ -79,8 +79,9 @@ class IgnoredLines:
     def with_outcome(self, operations: Mapping[str, LearnedOperation]) -> list[str]:
         """Return the ignored lines that some response has lacked, although its remaining lines are those of a result."""
 
-        def is_like_result(absence: _Absence) -> bool:
-            lists = operations[absence.f].lists if absence.f in operations else {}
-            return any(is_listed(absence.response, entries) for name, entries in lists.items() if name != "refused")
-
-        return list(dict.fromkeys(absence.line for absence in self._absences if is_like_result(absence)))
+        lines = (
+            line
+            for f, response, line in self._absences
+            if f in operations and is_listed(response, operations[f].results)
+        )
+        return list(dict.fromkeys(lines))

@@ -185,7 +185,7 @@ class ResponseMeanings:
 
     def add_refusals(self, f: str, operation: LearnedOperation, ineffective: Sequence[ObservedResponse]) -> None:
         """Add `refused` to a change. `ineffective` has its responses on the healthy cluster after which nothing changed."""
-        listed = [entry for entries in operation.lists.values() for entry in entries]
+        listed = operation.results
         successes = [ResponseForm(**entry.pattern) for entry in operation.lists["acknowledged"]]
         under_faults = [response for response in self._faults.by_change[f] if _suggests_result(response)]
         unlisted = [response for response in (*ineffective, *under_faults) if not is_listed(response, listed)]
@@ -271,7 +271,7 @@ class ResponseMeanings:
 
     def _is_error_by_words(self, response: ObservedResponse, operation: LearnedOperation) -> bool:
         """Return whether runs take a response for an error, even if it is not listed."""
-        results = [entry.pattern for name, entries in operation.lists.items() if name != "refused" for entry in entries]
+        results = [entry.pattern for entry in operation.results]
         may_be_error = may_be_error_text(self.section["operations"], response.status, response.body, response.key)
         return may_be_error and not _resembles_any(response, results)
 

@@ -31,7 +31,7 @@ class LineErrors:
     def fail(self, replica: str, pasted: PastedLine, problem: str) -> NoReturn:
         raise ClusterError(f"{self.describe(pasted)} {problem}", replica=replica)
 
-    def after_exit(self, replica: str, pasted: PastedLine, advice: str = "") -> ClusterError:
+    def fail_after_exit(self, replica: str, pasted: PastedLine, advice: str = "") -> NoReturn:
         child = self.children.get(replica)
         assert child is not None
         hint = self.hint(replica, child.returncode)
@@ -39,8 +39,7 @@ class LineErrors:
         if not (output or hint):
             redirection = REDIRECTION.search(pasted.command)
             hint = f"; remove `{redirection[0]}` to see why" if redirection else advice
-        problem = f"exited with code {child.returncode}{output}{hint}"
-        return ClusterError(f"{self.describe(pasted)} {problem}", replica=replica)
+        self.fail(replica, pasted, f"exited with code {child.returncode}{output}{hint}")
 
     def hint(self, replica: str, exit_code: int) -> str:
         return hint_for_failed_line(self.project, exit_code, self.children.end_of_log(replica))

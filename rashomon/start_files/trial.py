@@ -233,7 +233,7 @@ class LinesTrial:
         """Run a step that the file does not have."""
         self.lines.append(StartLine(run=pasted.command))
         if self._start_last_line(self._next_name, pasted, is_step=True):
-            raise self._errors.after_exit(self._next_name, pasted)
+            self._errors.fail_after_exit(self._next_name, pasted)
         self._keep_as_step(self._next_name)
 
     def _try_line(self, pasted: PastedLine) -> None:
@@ -250,7 +250,7 @@ class LinesTrial:
             elif code == 1 and not (output or self._pasted_by_replica) and self._may_ignore_failure(pasted):
                 pasted = pasted._replace(command=f"{pasted.command}\ntrue")  # such as `[ -z "$A" ] && A=1`
             elif not self._pasted_by_replica or self._errors.hint(name, code) or waited_seconds > LINE_SECONDS:
-                raise self._errors.after_exit(name, pasted, "; if that is expected, append `|| true`")
+                self._errors.fail_after_exit(name, pasted, "; if that is expected, append `|| true`")
             else:
                 time.sleep(RETRY_SECONDS)
                 waited_seconds = time.monotonic() - began
@@ -308,7 +308,7 @@ class LinesTrial:
         assert neighbors is not None
         neighbors.detach()
         if not self._wait(lambda: neighbors.usage is not None, LINE_SECONDS) or neighbors.usage is None:
-            raise self._errors.after_exit(name, pasted)
+            self._errors.fail_after_exit(name, pasted)
         uses = {**{replica: f"signals {replica}" for replica in neighbors.signalled}, **neighbors.usage.use_by_replica}
         if owner and neighbors.usage.edited_file:
             uses[""] = f"changes {neighbors.usage.edited_file}"
@@ -680,7 +680,7 @@ class LinesTrial:
             for replica, pasted in self._pasted_by_replica.items():
                 if self._children.state(replica) == "down":
                     self._learn_from_exit(replica)
-                    raise self._errors.after_exit(replica, pasted)
+                    self._errors.fail_after_exit(replica, pasted)
             self._notices.report(lambda: f"trying `{abridged(self.lines[-1].run)}`")
             return condition()
 

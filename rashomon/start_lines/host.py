@@ -67,7 +67,7 @@ class LineProcesses(Processes):
         return super().empty(replica)
 
     def doubt_about_restart(self, replica: str) -> str | None:
-        if self.restart_lines.has_cleanup(replica):
+        if replica in self.restart_lines.cleanup_by_replica:
             return "its line may depend on the clean-up that restarts skip; if it does not, make that a separate line"
         return super().doubt_about_restart(replica)
 

@@ -32,7 +32,7 @@ class RestartLines:
     def __init__(self, children: Children, network: SharedLocalhost) -> None:
         self._children = children
         self._network = network
-        self._cleanups: dict[str, cleanups.Cleanup] = {}
+        self.cleanup_by_replica: dict[str, cleanups.Cleanup] = {}
         self._tried_kinds: dict[str, set[tuple[Path, str]]] = {}
         """The directories and suffixes of the files that each replica had in its experiments."""
         self._servers: dict[str, ListeningProcess] = {}
@@ -62,19 +62,16 @@ class RestartLines:
             )
             self._repeatable.add(replica)
         self._experiment(replica, system, line)
-        if cleanup := self._cleanups.get(replica):
+        if cleanup := self.cleanup_by_replica.get(replica):
             unlocking = shlex.join(["rm", "-f", *sorted(map(str, cleanup.locks))])
             line = f"{unlocking}\n{without(line, cleanup.skipped)}"
         if system.description.start[index].background:
             return without_later_commands(line, system.line_of(replica).ports)
         return line
 
-    def has_cleanup(self, replica: str) -> bool:
-        return replica in self._cleanups
-
     def notes(self) -> list[str]:
         notes = []
-        for replica, cleanup in sorted(self._cleanups.items()):
+        for replica, cleanup in sorted(self.cleanup_by_replica.items()):
             commands = " and ".join(f"`{shorten(redact(command.text.strip()), 60)}`" for command in cleanup.skipped)
             notes.append(f"the restarts of {replica} skipped the clean-up in its line: {commands}")
         return notes
@@ -104,7 +101,7 @@ class RestartLines:
                     replica=replica,
                 )
         if cleanup.skipped:
-            self._cleanups[replica] = cleanup
+            self.cleanup_by_replica[replica] = cleanup
         self._tried_kinds[replica] |= kinds
 
     @contextmanager

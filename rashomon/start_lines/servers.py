@@ -77,8 +77,7 @@ def find_server(supervisor: int, inodes: Collection[int]) -> ListeningProcess | 
     """Return the first process of a replica that has one of these sockets, or None if that process has exited."""
     pids = replica_processes.descendants(supervisor)
     files_by_pid = {pid: replica_processes.open_files(pid) for pid in pids}
-    sockets = {f"socket:[{inode}]" for inode in inodes}
-    pid = next((pid for pid in pids if sockets.intersection(files_by_pid[pid].values())), None)
+    pid = next(iter(replica_processes.holders_of_sockets(pids, inodes)), None)
     if pid is None or not (arguments := replica_processes.arguments_of(pid)):
         return None
     outputs = {files_by_pid[pid].get(descriptor, "") for descriptor in (1, 2)}

@@ -137,7 +137,6 @@ class SerialModel:
             return {}
         responses = [*trial.result.responses, *trial.result.earlier_attempts]
         statuses = {response.status for response in responses if response.status and response.status >= 400}
-
         return {
             (name,): without_failure_records(snapshot.data[name,], name, statuses, self.serial_trials)
             for name in self.plan.databases

@@ -44,6 +44,12 @@ class RowChange(NamedTuple):
     old: Row | None
     new: Row | None
 
+    @property
+    def key(self) -> tuple[str, ...]:
+        """The primary key as text, before the change if the row existed."""
+        row = self.old or self.new or {}
+        return tuple(str(row.get(column)) for column in self.table.key)
+
 
 IdRanges = Iterator[int]
 

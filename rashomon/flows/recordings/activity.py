@@ -7,13 +7,13 @@ So is the stamp with which a login begins.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Sequence
 
 from rashomon.flows.checkers.times import unix_seconds
 from rashomon.flows.database.journal import RowChange
 from rashomon.flows.database.value_changes import TrialPeriod
 from rashomon.flows.recordings.effects import ChangeKind, Changes, columns_of, kinds_of
+from rashomon.harness.history.operations import grouped
 
 
 def stamps_in(changes: Changes, period: TrialPeriod) -> frozenset[ChangeKind]:
@@ -34,10 +34,7 @@ def renewals_in(changes: Changes, period: TrialPeriod, run_began: float) -> Chan
 
 
 def _renewals(changes: Sequence[RowChange], period: TrialPeriod, run_began: float) -> list[RowChange]:
-    changes_by_row = defaultdict[object, list[RowChange]](list)
-    for change in filter(columns_of, changes):
-        version = change.old or change.new or {}
-        changes_by_row[change.table, *(str(version.get(column)) for column in change.table.key)].append(change)
+    changes_by_row = grouped(filter(columns_of, changes), lambda change: (change.table, change.key))
     renewed = (row for row in changes_by_row.values() if all(_renews(change, period, run_began) for change in row))
     return [change for row in renewed for change in row]
 

@@ -194,5 +194,4 @@ def _relation(first: _Footprint, second: _Footprint) -> PairRelation | None:
 
 def _name_of(change: RowChange) -> _RowName:
     """Name a row by its key. All rows of a table without a key have the same name."""
-    row = change.old or change.new or {}
-    return _RowName(change.table.name, ",".join(str(row.get(column)) for column in change.table.key))
+    return _RowName(change.table.name, ",".join(change.key))
