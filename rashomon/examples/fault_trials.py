@@ -259,15 +259,13 @@ def _find_auxiliaries(forms: StoreForms, serving: Collection[str], refusals: Seq
 
     A follower may refuse everything too, but its refusal resembles that of another follower, which a failover has promoted.
     """
-    words_by_replica: dict[str, set[frozenset[str]]] = {}
-    for response in refusals:
-        words_by_replica.setdefault(response.replica, set()).add(_words_of(forms, response))
-    of_followers = {words for replica in serving for words in words_by_replica.get(replica, ())}
-    return sorted(
-        replica
-        for replica, own in words_by_replica.items()
-        if replica not in serving and not any(_are_alike(words, other) for words in own for other in of_followers)
-    )
+    of_followers = {_words_of(forms, response) for response in refusals if response.replica in serving}
+    followers = {
+        response.replica
+        for response in refusals
+        if any(map(partial(_are_alike, _words_of(forms, response)), of_followers))
+    }
+    return sorted({response.replica for response in refusals}.difference(serving, followers))
 
 
 def _words_of(forms: StoreForms, response: ObservedResponse) -> frozenset[str]:

@@ -298,10 +298,10 @@ class SerialModel:
         if trial.result.earlier_attempts:  # the replay of an idempotent request may say "already done"
             return False
         signs = set(trial.result.responses[index].refusal_signs)
-        serial = self.trials_of(orders_of(trial.schedule.requests)) if signs else ()
-        return bool(
-            signs.difference(*(response.refusal_signs for usual in serial for response in usual.result.responses))
-        )
+        for serial in self.trials_of(orders_of(trial.schedule.requests)) if signs else ():
+            for response in serial.result.responses:
+                signs.difference_update(response.refusal_signs)
+        return bool(signs)
 
     def _usual_responses(self, trial: FlowTrial) -> set[ResponseKind]:
         return {kind for serial in self.trials_of(orders_of(trial.schedule.requests)) for kind in self.kinds.of(serial)}

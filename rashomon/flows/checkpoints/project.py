@@ -65,7 +65,6 @@ class ProjectCheckpoints:
         self._outside: dict[str, str] = {}
         self.services: list[str] = []
         """The SQL services."""
-
         self.unguarded: list[OutsideAccess] = []
         """The ways in which a request may reach an outside server unnoticed."""
 
@@ -105,7 +104,6 @@ class ProjectCheckpoints:
             self._containers.start(stores, sql)
         except (ClusterError, OSError) as error:
             raise RestoreError(f"the project's data cannot be saved ({error}): fix that, or {USE_FLOWS}") from None
-
         if not self._rows:
             found = "".join(f"; {name} is {kind}" for name, kind in self.unrestored.items())
             raise RestoreError(
@@ -113,7 +111,6 @@ class ProjectCheckpoints:
             )
         for store in self._rows:
             store.save(INITIAL)
-
         self._saved = {Checkpoint(INITIAL)}
         return Checkpoint(INITIAL)
 
@@ -124,7 +121,6 @@ class ProjectCheckpoints:
     def save(self) -> Checkpoint:
         number = next(self._numbers)
         changed = [name for store in self._stores() for name in store.save(number)]
-
         new_tables = sorted(f"{table} in {store.service}" for store in self._rows for table in store.new_tables)
         checkpoint = Checkpoint(number, tuple(dict.fromkeys(changed)), tuple(new_tables))
         self._saved.add(checkpoint)

@@ -20,7 +20,6 @@ class PairFinder(RaceFinder):
 
     def _search(self) -> Iterator[None]:
         examiner = self._examiner
-
         has_work = not all(isinstance(period, FixedQuietPeriod) for period in examiner.runner.quiet_by_action.values())
         if has_work:  # the replay has warmed the application up, but the runner has to learn the workers
             examiner.warm_up()

@@ -77,7 +77,6 @@ class CheckpointSteps(TrialSteps):
     def observe(self) -> dict[str, ObservedValue]:
         with failing_step_on(RestoreError):
             changes = self._replay.changes(self.began)
-
         period = TrialPeriod(self.began, time.time())
         return {
             service: ObservedValue(None, redact_rows(net_change(rows, (), period)), unix_time=period.ended)
