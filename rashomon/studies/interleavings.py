@@ -13,6 +13,7 @@ import json
 import random
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass
 from typing import Any, Final, Literal, NamedTuple
 
 from rashomon.harness.errors import BadInput
@@ -266,11 +267,14 @@ class _FixedSceneResult(NamedTuple):
     was_slow: bool
 
 
+@dataclass
 class _KeySpace:
     """A fresh set of keys and values for one interleaving, with methods that run transactions on them."""
 
-    def __init__(self, system: ExternalSystem, address: str, options: Mapping[str, Any], number: int) -> None:
-        self._system, self._address, self._options, self._number = system, address, options, number
+    _system: ExternalSystem
+    _address: str
+    _options: Mapping[str, Any]
+    _number: int
 
     def open(self) -> SteppedSession:
         return SteppedSession(self._system, self._address, self._options)

@@ -216,8 +216,9 @@ def make_cases(
         in_system = ignored_in_system(case, system, "systems", system_number)
         in_faults = ignored_in_faults(case, system, "faults", nemesis_number)
         in_sections = ignored_in_sections(case, stated, "workloads", workload_number)
-        places: list[KeyPath] = [("systems", system_number), ("workloads", workload_number)]
-        places += [
+        places: list[KeyPath] = [
+            ("systems", system_number),
+            ("workloads", workload_number),
             ("scenario",) if case.scenario else ("faults", nemesis_number),
             ("clients",),
             ("checks",),
@@ -272,18 +273,19 @@ def _count_replicas(entry: CampaignEntry, named: SystemSpec, system: System, *ke
 
     A single replica is always allowed, because `rashomon check-client` uses just one.
     """
-    if entry.names and "replicas" not in entry.model_fields_set:
+    is_stated = "replicas" in entry.model_fields_set
+    if entry.names and not is_stated:
         return len(entry.names)
     if 0 < len(entry.names) < entry.replicas:
         raise validation_error(f"`names` lists {len(entry.names)} of {entry.replicas} replicas: name them all", "names")
-    if system.default_parts and "replicas" not in entry.model_fields_set:
+    if system.default_parts and not is_stated:
         return sum(system.default_parts.values())
-    if system.listed_replicas and "replicas" not in entry.model_fields_set and system.replicas is None:
+    if system.listed_replicas and not is_stated and system.replicas is None:
         return system.listed_replicas
     number = system.replicas
     if number is None or entry.replicas == 1:
         return entry.replicas
-    if "replicas" in entry.model_fields_set and entry.replicas != number:
+    if is_stated and entry.replicas != number:
         raise validation_error(
             f"{short_name(named.name)} has {counted(number, 'replica')}, not {entry.replicas}", *key_path
         )

@@ -16,7 +16,7 @@ earlier reads as soon as it grows again. So is the milder `unacknowledged write 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 from typing import Any, NamedTuple, get_args
 
 from rashomon.harness.campaign.checks import checker_names, is_builtin
@@ -127,7 +127,7 @@ def parse_expectation(value: Any) -> Expectation:
         if key in get_args(Verdict) and key != "violation":
             raise validation_error(f"only a violation has anomalies: write `expect: {key}`", key)
         if key not in ("violation", "tolerate"):
-            raise validation_error(str(unknown_name("key", key, ["violation", "tolerate"])), key)
+            raise validation_error(unknown_name("key", key, ["violation", "tolerate"]), key)
     if "violation" not in value:
         raise validation_error(f"`expect` has no `violation` key: {_FORMS}")
     tolerated = _parse_names(value, "tolerate") if "tolerate" in value else ()
@@ -143,8 +143,8 @@ def _parse_names(expect: dict[str, Any], key: str) -> tuple[str, ...]:
 
 def check_anomaly_names(case: RunSpec) -> None:
     """Reject anomaly names that no built-in checker reports. Any name is accepted if the case uses a user-defined checker."""
-    lists: dict[str, Sequence[str]] = {"violation": case.expected_anomalies, "tolerate": case.tolerated_anomalies}
+    lists = {"violation": case.expected_anomalies, "tolerate": case.tolerated_anomalies}
     unknown = [(key, name) for key, names in lists.items() for name in names if name not in KNOWN_ANOMALIES]
     if unknown and all(is_builtin(CHECKERS[name]) for name in checker_names(case)):
         key, name = unknown[0]
-        raise validation_error(str(unknown_name("anomaly", name, KNOWN_ANOMALIES)), "expect", key)
+        raise validation_error(unknown_name("anomaly", name, KNOWN_ANOMALIES), "expect", key)

@@ -136,9 +136,8 @@ class Overrides(BaseModel):
             yield 0, entry
             return
         for number, system in enumerate(to_list(systems)):
-            name = next(iter(system), "") if isinstance(system, dict) else system
             unused = ("replicas", "faults") if entry.get("require") else ()
-            defaults = {key: value for key, value in self.defaults(str(name)).items() if key not in unused}
+            defaults = {key: value for key, value in self.defaults(_system_name(system)).items() if key not in unused}
             yield number, {**defaults, **entry, "systems": [system]}
 
     def apply(self, entry: dict[str, Any]) -> dict[str, Any]:
@@ -236,8 +235,11 @@ def system_names(path: Path) -> list[str]:
     if _is_description(data := _read_campaign_or_system(path)):
         return [str(path.resolve())]
     named = [locate_systems(entry, path.parent).get("systems") for entry in _raw_entries(data)]
-    items = [item for systems in named for item in to_list(systems)]
-    return [str(next(iter(item), "") if isinstance(item, dict) else item) for item in items]
+    return [_system_name(item) for systems in named for item in to_list(systems)]
+
+
+def _system_name(item: Any) -> str:
+    return str(next(iter(item), "") if isinstance(item, dict) else item)
 
 
 def _is_description(data: Mapping[str, Any]) -> bool:
@@ -287,7 +289,7 @@ def campaign_entries(path: Path, is_simulated: bool = False) -> list[dict[str, A
     return [
         {"name": _to_campaign_name(cases[0].campaign), **entry, "systems": system}
         for entry in entries
-        for system in (entry["systems"] if isinstance(entry["systems"], list) else [entry["systems"]])
+        for system in to_list(entry["systems"])
     ]
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from rashomon.harness.campaign.extension_rules import cluster_rules, workload_rules
 from rashomon.harness.clusters.capabilities import require_namespaces
@@ -11,7 +11,7 @@ from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.software import Software, require_software
+from rashomon.harness.systems.software import require_software
 from rashomon.harness.systems.system import System
 
 
@@ -26,7 +26,9 @@ def check_requirements(cases: Sequence[RunSpec]) -> None:
     systems = _systems_of(cases)
     for case, system in systems:
         require_namespaces(system, short_name(case.system.name))
-    require_software(_needs(systems))
+    require_software(
+        (short_name(case.system.name), software) for case, system in systems for software in system.required_software()
+    )
     for case in cases:
         check_upgrades(case)
         workload_rules(case.workload.name).check_requirements(case)
@@ -50,8 +52,3 @@ def _systems_of(cases: Sequence[RunSpec]) -> list[tuple[RunSpec, System]]:
     return [
         (case, make_system(case.system.name, case.system.options, case.machine or "kv")) for case in distinct.values()
     ]
-
-
-def _needs(systems: Sequence[tuple[RunSpec, System]]) -> Iterator[tuple[str, Software]]:
-    for case, system in systems:
-        yield from ((short_name(case.system.name), software) for software in system.required_software())

@@ -96,20 +96,16 @@ class HistoryWriter:
         self._file: int | None = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o644)
         self._size = 0
         self._count = 0
-        self._began = time.monotonic_ns()
+        self.began_ns = time.monotonic_ns()
+        """The time of the monotonic clock at which the history's clock was 0."""
 
     def start_clock(self) -> None:
         """Reset the history's clock to 0, to mark the start of the run."""
-        self._began = time.monotonic_ns()
-
-    @property
-    def began_ns(self) -> int:
-        """The time of the monotonic clock at which the history's clock was 0."""
-        return self._began
+        self.began_ns = time.monotonic_ns()
 
     def now(self) -> int:
         """Return the nanoseconds since the run began."""
-        return time.monotonic_ns() - self._began
+        return time.monotonic_ns() - self.began_ns
 
     def append(self, event: Event) -> Event:
         """Write an event, and return it with `index` and `time` added.

@@ -116,30 +116,31 @@ class RecordedInjection:
         surveyed = self.crash_files.by_replica.get(replica) if self.crash_files else None
         return {file.name for file in surveyed.files if file.is_log} if surveyed else set()
 
+    def _file_rows(self, replica: str) -> list[tuple[str, dict[str, Any]]]:
+        """Return the measurements of a replica, each with the name of its file."""
+        return [(str(row.get("file")), row) for row in self.measurements if row.get("replica") == replica]
+
     def setup_files(self, replica: str) -> list[str]:
         """Return the files from before the first request in which a replica has lost bytes, except its logs of messages."""
-        rows = (row for row in self.measurements if row.get("replica") == replica and row.get("is_from_setup"))
-        return sorted({str(row.get("file")) for row in rows} - self.message_logs(replica))
+        files = {file for file, row in self._file_rows(replica) if row.get("is_from_setup")}
+        return sorted(files - self.message_logs(replica))
 
     def direct_files(self, replica: str) -> list[str]:
         """Return the files in which a replica has lost writes with `O_DIRECT`."""
-        return [
-            str(row.get("file")) for row in self.measurements if row.get("replica") == replica and "is_direct" in row
-        ]
+        return [file for file, row in self._file_rows(replica) if "is_direct" in row]
 
     def undone_entries(self, replica: str) -> dict[str, str]:
         """Return the files that lost only a change of their directory entry, with a phrase such as `delete of data/log`."""
-        rows = (row for row in self.measurements if row.get("replica") == replica and not row.get("lost_bytes"))
-        return {str(row.get("file")): str(row["entry"]) for row in rows if "entry" in row}
+        rows = self._file_rows(replica)
+        return {file: str(row["entry"]) for file, row in rows if "entry" in row and not row.get("lost_bytes")}
 
     def partial_files(self, replica: str) -> dict[str, PartialFile]:
         """Return the files that a power loss left partly written, other than logs of messages."""
         return {
-            str(row.get("file")): PartialFile(row["left"], row["start"], row["end"], "is_replacement" in row)
-            for row in self.measurements
-            if row.get("replica") == replica and str(row.get("left")) in FILE_SYSTEMS_BY_STATE
+            file: PartialFile(row["left"], row["start"], row["end"], "is_replacement" in row)
+            for file, row in self._file_rows(replica)
+            if str(row.get("left")) in FILE_SYSTEMS_BY_STATE and file not in self.message_logs(replica)
             if type(row.get("start")) is type(row.get("end")) is int
-            if str(row.get("file")) not in self.message_logs(replica)
         }
 
     @property
@@ -296,9 +297,9 @@ def _has_own_packets(injection: RecordedInjection, injections: Iterable[Recorded
 
 
 def _complete_injection(injection: RecordedInjection, event: Event, time: int) -> None:
-    targets, roles, links = event.get("targets"), event.get("roles"), event.get("links")
-    injection.targets = list(map(str, targets)) if isinstance(targets, list) else []
-    injection.links = list(map(str, links)) if isinstance(links, list) else []
+    roles = event.get("roles")
+    injection.targets = _names(event.get("targets"))
+    injection.links = _names(event.get("links"))
     injection.roles = {name: str(role) for name, role in roles.items()} if isinstance(roles, dict) else {}
     injection.description = str(event.get("description") or "")
     injection.proof, injection.detail, injection.measurements = _evidence(event)
@@ -326,7 +327,7 @@ def _add_exit(injections: Iterable[RecordedInjection], replica: str) -> None:
 def _power_reach(recorded: object) -> PowerReach | None:
     if not isinstance(recorded, dict) or recorded.get("outcome") not in ("reached", "untracked", "no data"):
         return None
-    return PowerReach(recorded["outcome"], _file_names(recorded.get("files")))
+    return PowerReach(recorded["outcome"], tuple(_names(recorded.get("files"))))
 
 
 def describe_undoing(entry: str) -> str:
@@ -334,8 +335,8 @@ def describe_undoing(entry: str) -> str:
     return f"undone an unsynced {entry.partition(' ')[0]}"
 
 
-def _file_names(recorded: object) -> tuple[str, ...]:
-    return tuple(map(str, recorded)) if isinstance(recorded, list | tuple) else ()
+def _names(recorded: object) -> list[str]:
+    return list(map(str, recorded)) if isinstance(recorded, list | tuple) else []
 
 
 def _add_overall_evidence(injection: RecordedInjection, event: Event) -> None:

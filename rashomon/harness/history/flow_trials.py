@@ -351,12 +351,7 @@ def as_json(value: Struct) -> Any:
 
 
 def flow_event(part: FlowPlan | FlowEnd) -> Event:
-    if isinstance(part, FlowPlan):
-        f = _BEGINS
-        name = "plan"
-    else:
-        f = _ENDS
-        name = "end"
+    f, name = (_BEGINS, "plan") if isinstance(part, FlowPlan) else (_ENDS, "end")
     return harness_event(f, f"{f}: {part.flow}") | {name: as_json(part)}
 
 

@@ -482,25 +482,19 @@ def count_operations(events: Iterable[Event]) -> OperationCounts:
     """Count the clients' operations by outcome, in total and per function. An operation that never completed counts as
     `info`.
     """
-    invoked: Counter[str] = Counter()
-    completed: dict[str, Counter[str]] = {}
-    for event in events:
-        if event.get("process") in (NEMESIS, HARNESS):
-            continue
-        f, kind = str(event.get("f")), str(event.get("type"))
-        if kind == "invoke":
-            invoked[f] += 1
-        else:
-            completed.setdefault(f, Counter())[kind] += 1
+    counts = Counter(
+        (str(event.get("f")), str(event.get("type")))
+        for event in events
+        if event.get("process") not in (NEMESIS, HARNESS)
+    )
     by_function = {}
-    for f in sorted({*invoked, *completed}):
-        done = completed.get(f, Counter())
-        ok, fail = done["ok"], done["fail"]
-        by_function[f] = OutcomeTotals(ok, fail, max(done["info"], invoked[f] - ok - fail))
+    for f in sorted({f for f, _ in counts}):
+        ok, fail = counts[f, "ok"], counts[f, "fail"]
+        by_function[f] = OutcomeTotals(ok, fail, max(counts[f, "info"], counts[f, "invoke"] - ok - fail))
     totals = by_function.values()
     return OperationCounts(
-        sum(counts.ok for counts in totals),
-        sum(counts.fail for counts in totals),
-        sum(counts.info for counts in totals),
+        sum(total.ok for total in totals),
+        sum(total.fail for total in totals),
+        sum(total.info for total in totals),
         by_function,
     )

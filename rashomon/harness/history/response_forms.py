@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import yaml
@@ -98,10 +98,7 @@ class ResponseForm(NamedTuple):
     def varying_at(self, paths: Collection[FieldPath]) -> ResponseForm:
         """Return the form with wildcards for the numbers at some paths, which are those of `fields` or of `numbers`."""
 
-        def masked(path: FieldPath, text: str) -> str:
-            return _mask_numbers(text, lambda place: (*path, *place) in paths)
-
-        texts = {path: masked(path, text) for path, text in self._texts_of_command.items()}
+        texts = {path: _mask_numbers(text, paths, path) for path, text in self._texts_of_command.items()}
         fields = {path: without_numbers(value) for path, value in self.fields.items() if path in paths}
         return self.replacing(texts | fields)
 
@@ -194,9 +191,10 @@ def _numbers_in(output: str) -> dict[_NumberPlace, re.Match[str]]:
     return numbers
 
 
-def _mask_numbers(output: str, varies: Callable[[_NumberPlace], bool]) -> str:
+def _mask_numbers(output: str, varying: Collection[FieldPath], path: FieldPath = ()) -> str:
+    """Replace the numbers whose place, appended to the `path` of the output, is in `varying`."""
     for place, number in _numbers_in(output).items():
-        if varies(place):
+        if (*path, *place) in varying:
             output = output[: number.start()] + ID + output[number.end() :]
     return output
 
@@ -241,7 +239,7 @@ def _mark_varying_in_outputs(outputs: list[str], min_distinct: int) -> list[str]
         for place, number in _numbers_in(output).items():
             values_by_place[place].add(number[0])
     varying = {place for place, values in values_by_place.items() if len(values) >= min_distinct or ID in values}
-    return [_mask_numbers(output, varying.__contains__) for output in outputs]
+    return [_mask_numbers(output, varying) for output in outputs]
 
 
 def _children(like: Any) -> dict[Any, Any]:

@@ -50,7 +50,7 @@ class _Validator:
             return
         elif process == NEMESIS:
             self._add_nemesis_event(event)
-        elif isinstance(process, bool) or not isinstance(process, int):
+        elif type(process) is not int:
             self._add_problem(event, f"its process is {process!r}, neither a number nor {NEMESIS!r} nor {HARNESS!r}")
         elif not isinstance(event.get("f"), str):
             self._add_problem(event, f"its `f` field is {event.get('f')!r}, not the name of a function")
@@ -68,7 +68,7 @@ class _Validator:
             self._add_problem(
                 event, f"the event is at position {position} in the file: events are missing, repeated or out of order"
             )
-        if isinstance(time, bool) or not isinstance(time, int) or time < 0:
+        if type(time) is not int or time < 0:
             self._add_problem(event, f"its time is {time!r}, not a number of nanoseconds")
         elif time < self._time:
             self._add_problem(event, f"time goes backward, from {self._time} to {time} ns")
@@ -99,7 +99,7 @@ class _Validator:
 
     def _add_nemesis_event(self, event: Event) -> None:
         f, number = event.get("f"), event.get("number")
-        if f not in ("inject", "heal") or isinstance(number, bool) or not isinstance(number, int):
+        if f not in ("inject", "heal") or type(number) is not int:
             sentence = (
                 f"the nemesis event has `f` {f!r} and `number` {number!r}: expected inject or heal, and an integer"
             )

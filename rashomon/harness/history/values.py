@@ -186,13 +186,11 @@ _MAX_ELEMENTS = 3
 def show_steps(steps: Any) -> str:
     """Format a transaction on one line, as in `r x [..., 3, 4, 5]; append y 6`. Only the end of a long list is shown."""
     try:
-        return "; ".join(" ".join([f, _show_key(key), _show_end(value)]) for f, key, value, *_ in steps)
+        return "; ".join(
+            " ".join([f, key if isinstance(key, str) else show(key), _show_end(value)]) for f, key, value, *_ in steps
+        )
     except (TypeError, ValueError):
         return show(steps)
-
-
-def _show_key(key: Any) -> str:
-    return key if isinstance(key, str) else show(key)
 
 
 def _show_end(value: Any) -> str:

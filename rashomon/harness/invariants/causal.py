@@ -9,6 +9,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
 
@@ -25,11 +26,9 @@ NEWER = "a write has a higher version than all that its replica has"
 
 class CausalInvariants(Invariants):
     def setup(self) -> None:
-        self.vectors: dict[str, dict[str, int]] = {
-            replica: dict.fromkeys(self.replicas, 0) for replica in self.replicas
-        }
+        self.vectors: dict[str, dict[str, int]] = defaultdict(lambda: dict.fromkeys(self.replicas, 0))
         """The version vector on each replica's disk: the number of updates that it has from each writer."""
-        self.held: dict[str, dict[str, tuple[Ballot, Any]]] = {replica: {} for replica in self.replicas}
+        self.held: dict[str, dict[str, tuple[Ballot, Any]]] = defaultdict(dict)
         """The highest version of each key on each replica's disk, with the effect of that version."""
         self.updates: dict[tuple[str, int], tuple[Any, str]] = {}
         """Each update and the first replica that stored it, by writer and update number."""
@@ -43,8 +42,7 @@ class CausalInvariants(Invariants):
         vector, held = self.vectors[replica], self.held[replica]
         self.on_start(replica, records)
         for writer, number in vector.items():
-            if self.vectors[replica][writer] < number:
-                now = self.vectors[replica][writer]
+            if (now := self.vectors[replica][writer]) < number:
                 sentence = (
                     f"{replica} lost updates when it compacted its journal.\n"
                     f"It had {number} updates from {writer} before the compaction, and {now} afterward."
@@ -71,6 +69,7 @@ class CausalInvariants(Invariants):
                 vector[writer] = max(vector[writer], number)
             return
         writer, number, causes, key, version, effect = record["update"]
+        version, newest = as_ballot(version), held.get(key, (NO_BALLOT,))[0]
         known, first = self.updates.setdefault((writer, number), (record["update"], replica))
         if known != record["update"]:
             sentence = f"{first} and {replica} stored different updates as update {number} of {writer}."
@@ -89,16 +88,16 @@ class CausalInvariants(Invariants):
                     f"Update {number} depends on {causes}.\n{replica} had the version vector {vector}."
                 )
                 self.violated(ALL_CAUSES, sentence, replica)
-            if as_ballot(version) <= held.get(key, (NO_BALLOT,))[0]:
+            if version <= newest:
                 sentence = (
                     f"{replica} wrote {key} without increasing its version.\n"
-                    f"It already had {describe_version(held[key][0])}, "
-                    f"and gave the new write {describe_version(as_ballot(version))}."
+                    f"It already had {describe_version(newest)}, "
+                    f"and gave the new write {describe_version(version)}."
                 )
                 self.violated(NEWER, sentence, replica)
         vector[writer] = max(number, vector[writer])
-        if as_ballot(version) > held.get(key, (NO_BALLOT,))[0]:
-            held[key] = (as_ballot(version), effect)
+        if version > newest:
+            held[key] = (version, effect)
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         if outcome.type != "ok" or not self.machine.is_query(request.operation):

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
+from functools import wraps
 from typing import Any
 
 from rashomon.node.codec import encode
@@ -29,7 +30,7 @@ class Executions:
         self._violated = violated
         self._requests: dict[bytes, set[tuple[str, int]]] = {}
         """The requests, as `(client, sequence)`, that contain each encoded operation."""
-        self._operations: dict[bytes, bytes | None] = {}
+        self.operation_by_effect: dict[bytes, bytes | None] = {}
         """The encoded operation that produced each encoded effect, or None if several operations produced that effect."""
 
     def make_machine(self, replica: str) -> Machine:
@@ -40,16 +41,6 @@ class Executions:
     def on_request(self, request: Request) -> None:
         """Record that a request has reached a replica."""
         self._requests.setdefault(encode(request.operation), set()).add((request.client, request.sequence))
-
-    def add_effect(self, effect: Any, operation: bytes) -> None:
-        encoded_effect = encode(effect)
-        if self._operations.setdefault(encoded_effect, operation) != operation:
-            self._operations[encoded_effect] = None
-
-    def find_operation(self, effect: Any) -> tuple[bool, bytes | None]:
-        """Return whether any known operation produced this effect, and that operation if it is the only candidate."""
-        encoded_effect = encode(effect)
-        return encoded_effect in self._operations, self._operations.get(encoded_effect)
 
     def check(self, replica: str, operation: Operation, text: bytes, times: int) -> None:
         requests = len(self._requests.get(text, ()))
@@ -79,7 +70,9 @@ class _MachineWatcher:
 
     def on_execute(self, operation: Operation, effect: Any) -> None:
         encoded = encode(operation)
-        self._executions.add_effect(effect, encoded)
+        known, encoded_effect = self._executions.operation_by_effect, encode(effect)
+        if known.setdefault(encoded_effect, encoded) != encoded:
+            known[encoded_effect] = None
         self._pending_effects[id(effect)] = (effect, operation, encoded)
         if len(self._pending_effects) > _MAX_PENDING_EFFECTS:
             del self._pending_effects[next(iter(self._pending_effects))]
@@ -91,10 +84,10 @@ class _MachineWatcher:
             self._execution_counts[encoded] += 1
             self._executions.check(self._replica, operation, encoded, self._execution_counts[encoded])
             return
-        is_known, remote_operation = self._executions.find_operation(effect)
-        if not is_known:  # the effect may be a rollback, so the counts are no longer reliable
+        known, encoded_effect = self._executions.operation_by_effect, encode(effect)
+        if encoded_effect not in known:  # the effect may be a rollback, so the counts are no longer reliable
             self.forget()
-        elif remote_operation is not None:
+        elif (remote_operation := known[encoded_effect]) is not None:
             self._execution_counts[remote_operation] = max(1, self._execution_counts[remote_operation])
 
     def forget(self) -> None:
@@ -111,6 +104,7 @@ def _watched(machine: type[Machine]) -> type[Machine]:
     watcher.
     """
 
+    @wraps(machine, updated=())
     class Watched(machine):  # type: ignore[misc, valid-type]
         _watcher: _MachineWatcher | None = None
 
@@ -134,9 +128,4 @@ def _watched(machine: type[Machine]) -> type[Machine]:
             state = {name: value for name, value in vars(self).items() if name != "_watcher"}
             return _new, (machine,), state
 
-    Watched.__name__, Watched.__qualname__, Watched.__module__ = (
-        machine.__name__,
-        machine.__qualname__,
-        machine.__module__,
-    )
     return Watched

@@ -49,14 +49,8 @@ class JournalLog:
         self.last_index = first + len(entries) - 1
         if self.members:
             self.members = {index: disks for index, disks in self.members.items() if index < first}
-        for entry in entries:
-            if type(entry[1]) is dict:
-                self._note_members(first, entries)
-                break
-
-    def _note_members(self, first: int, entries: Sequence[Entry]) -> None:
         for index, entry in enumerate(entries, first):
-            if isinstance(entry[1], dict):
+            if type(entry[1]) is dict:
                 self.members[index] = entry[1]["members"]
 
     def begin_after(self, index: int, term: int, members: Disks | None = None) -> None:

@@ -28,7 +28,7 @@ class LeasedPrimaryInvariants(RaftInvariants):
     def setup(self) -> None:
         super().setup()
         self.lease_seconds = self.options.lease_seconds
-        self.bound_seconds = self.options.lease_seconds * (1 + self.options.max_drift) / (1 - self.options.max_drift)
+        self.bound_seconds = self.lease_seconds * (1 + self.options.max_drift) / (1 - self.options.max_drift)
         self.granted: dict[str, tuple[str, float]] = {}
         """The primary to which each replica last granted a lease, and the time of the grant on the replica's own clock."""
         self._lease_reads: Counter[int] = Counter()
@@ -55,9 +55,8 @@ class LeasedPrimaryInvariants(RaftInvariants):
             return
         term = self.last_led_terms[replica]
         self._lease_reads[term] += 1
-        count = self._lease_reads[term]
         end = responded_at + self.lease_seconds + ROUNDING_SECONDS
-        if count & (count - 1) == 0 and self.clocks.answers_alone(replica, request.operation, end):
+        if self._lease_reads[term].bit_count() == 1 and self.clocks.answers_alone(replica, request.operation, end):
             self.violated(
                 CONFIRMED,
                 f"{replica} would keep serving reads after its lease has expired.\n"

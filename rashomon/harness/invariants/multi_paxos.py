@@ -12,7 +12,7 @@ The safety proof depends on P2. A faulty protocol violates P2 long before two re
 
 from __future__ import annotations
 
-import functools
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -62,7 +62,7 @@ class MultiPaxosInvariants(LogInvariants):
         The replica can never break that promise, so it still counts. With a new disk, the replica is a different member
         and has no vote in the slots that the old membership decides.
         """
-        self.votes: dict[int, Votes] = {}
+        self.votes: dict[int, Votes] = defaultdict(dict)
         """The acceptors that have accepted a decree, by slot and ballot."""
         self.chosen: dict[int, Decree] = {}
         self.decided = 0
@@ -72,12 +72,9 @@ class MultiPaxosInvariants(LogInvariants):
         self.incarnations = dict.fromkeys(self.replicas, 0)
         self.proposed: dict[Ballot, set[int]] = {}
         """The slots whose proposal has already been checked, for each ballot."""
+        self._first_members = frozenset(self.first_members)
         self.later_members: list[tuple[int, frozenset[str]]] = []
         """The chosen membership changes, as pairs of a slot and the members that decide the slots after it."""
-
-    @functools.cached_property
-    def _first_members(self) -> frozenset[str]:
-        return frozenset(self.first_members)
 
     # ---- the journal
 
@@ -128,7 +125,6 @@ class MultiPaxosInvariants(LogInvariants):
         kind, acceptor = record["type"], self.acceptors[replica]
         if kind == "chosen":
             self._check_chosen(replica, record["slot"], record["decree"])
-            return
         if kind not in ("promise", "accepted"):
             return
         ballot = as_ballot(record["ballot"])
@@ -146,9 +142,7 @@ class MultiPaxosInvariants(LogInvariants):
 
     def _accept(self, replica: str, acceptor: Acceptor, ballot: Ballot, slot: int, decree: Decree) -> None:
         acceptor.accepted[slot] = (ballot, decree)
-        ballots = self.votes.get(slot)
-        if ballots is None:
-            ballots = self.votes[slot] = {}
+        ballots = self.votes[slot]
         vote = ballots.get(ballot)
         if vote is None:
             vote = ballots[ballot] = Vote(decree, {replica})
@@ -235,13 +229,10 @@ class MultiPaxosInvariants(LogInvariants):
     def _check_owner(self, replica: str, ballot: Ballot) -> None:
         owner = (replica, self.incarnations[replica])
         first = self.owners.setdefault(ballot, owner)
-        if first == owner:
-            return
-        if first[0] == replica:
-            sentence = f"{replica} reused {ballot_name(ballot)} after a restart."
-            self.violated(OWNER, sentence, replica)
-        else:
+        if first[0] != replica:
             self.violated(OWNER, f"{first[0]} and {replica} both used {ballot_name(ballot)}.", first[0], replica)
+        elif first != owner:
+            self.violated(OWNER, f"{replica} reused {ballot_name(ballot)} after a restart.", replica)
 
     def _on_accept(self, replica: str, message: Message) -> None:
         if message["commit"] > self.decided:
@@ -258,7 +249,7 @@ class MultiPaxosInvariants(LogInvariants):
 
     def _check_proposal(self, replica: str, ballot: Ballot, slot: int, decree: Decree, is_first: bool) -> None:
         """Check that no other decree can be chosen in the slot under a lower ballot (P2)."""
-        ballots = self.votes.get(slot, {})
+        ballots = self.votes[slot]
         own = ballots.get(ballot)
         if own is not None and own.value != decree:
             self._report_conflict(
@@ -297,7 +288,7 @@ class MultiPaxosInvariants(LogInvariants):
     def _on_accepted(self, replica: str, message: Message) -> None:
         ballot = as_ballot(message["ballot"])
         for slot in message["slots"]:
-            vote = self.votes.get(slot, {}).get(ballot)
+            vote = self.votes[slot].get(ballot)
             if (vote is None or replica not in vote.voters) and slot not in self.chosen:
                 self.violated(
                     ON_DISK,
@@ -323,9 +314,7 @@ class MultiPaxosInvariants(LogInvariants):
     def _report_undecided(self, replica: str, last: int) -> None:
         slot = self.decided + 1
         majority = len(self._members_at(slot)) // 2 + 1
-        votes = [
-            f"{' and '.join(sorted(v.voters))} under {ballot_name(b)}" for b, v in self.votes.get(slot, {}).items()
-        ]
+        votes = [f"{' and '.join(sorted(v.voters))} under {ballot_name(b)}" for b, v in self.votes[slot].items()]
         self.violated(
             ONE_DECREE,
             f"{replica} treated a slot as chosen before a majority had accepted it.\n"

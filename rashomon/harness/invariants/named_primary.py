@@ -68,15 +68,11 @@ class NamedPrimaryInvariants(LogInvariants):
             if "joining" in record:
                 self.joining[view] = record["joining"]
         elif view > log.view:
-            self._begin_view(replica, log, view)
+            primary = self.views[view]["primary"]
+            if replica != primary:  # a backup copies the log of the view's primary
+                log.commands = dict(self.logs[primary].commands)
         log.last_by_view[view] = record["index"]
         log.view = view
-
-    def _begin_view(self, replica: str, log: JournaledLog, view: int) -> None:
-        """Start a view on a replica: a backup copies the log of the view's primary, and the primary keeps its own log."""
-        primary = self.views[view]["primary"]
-        if replica != primary:
-            log.commands = dict(self.logs[primary].commands)
 
     def _decide(self, view: int) -> None:
         """Execute the entries that all members of the view, and all joining replicas, have on disk."""

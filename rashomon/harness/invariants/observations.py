@@ -144,11 +144,10 @@ class InvariantChecker:
     # ---- one handler for each kind of observation
 
     def _on_agreed(self, time_ns: int, replica: str, report: Agreed) -> None:
-        reported = self._agreed.setdefault((report.invariant, report.place), (report.value, replica))
-        if reported[0] != report.value:
-            self._report_difference(
-                report.invariant, report.place, reported, (report.value, replica), time_ns, report.format
-            )
+        first_value, first = self._agreed.setdefault((report.invariant, report.place), (report.value, replica))
+        if first_value != report.value:
+            sentence = _describe_difference(first, first_value, replica, report)
+            self.add_violation(report.invariant, sentence, time_ns, *dict.fromkeys((first, replica)))
 
     def _on_never_decreases(self, time_ns: int, replica: str, report: NeverDecreases) -> None:
         before = self._latest.get((report.invariant, replica, report.place))
@@ -211,35 +210,10 @@ class InvariantChecker:
 
     def _check_detector(self, time_ns: int) -> None:
         for replica, believed_dead in self._believed_dead.items():
-            if self.detector_wrong is None and replica in self._members:
-                suspected = next((other for other in sorted(believed_dead) if other in self._members), None)
-                if suspected is not None:
-                    self.detector_wrong = (
-                        f"{replica} wrongly suspected at {time_ns / 1e9:.3f} s that {suspected} was dead"
-                    )
+            if self.detector_wrong is None and replica in self._members and (alive := believed_dead & self._members):
+                self.detector_wrong = f"{replica} wrongly suspected at {time_ns / 1e9:.3f} s that {min(alive)} was dead"
 
     # ---- violations
-
-    def _report_difference(
-        self, invariant: str, place: Hashable, before: tuple[Any, str], now: tuple[Any, str], time_ns: int, format: str
-    ) -> None:
-        """Report two different values that must be equal. `before` and `now` each pair a value with its reporting replica."""
-        (first_value, first), (second_value, second) = before, now
-        texts = _omit_middle(describe_value(first_value, format)), _omit_middle(describe_value(second_value, format))
-        if texts[0] == texts[1]:  # the values differ only in a part that their descriptions omit
-            texts = _omit_middle(repr(first_value)), _omit_middle(repr(second_value))
-        values = _PLURAL_BY_FORMAT.get(format, "values")
-        where = place if "after " in str(place) else f"for {place}"
-        if first == second:
-            sentence = (
-                f"{first} reported two different {values} {where}.\nFirst it had {texts[0]}.\nLater it had {texts[1]}."
-            )
-        else:
-            sentence = (
-                f"{_capitalize(first)} and {second} had different {values} {where}.\n"
-                f"{_capitalize(first)} had {texts[0]}.\n{_capitalize(second)} had {texts[1]}."
-            )
-        self.add_violation(invariant, sentence, time_ns, *_distinct(first, second))
 
     def add_violation(self, invariant: str, sentence: str, time_ns: int, *replicas: str) -> None:
         if all(known.invariant != invariant for known in self.violations):
@@ -247,13 +221,24 @@ class InvariantChecker:
             self.violations.append(InvariantViolation(invariant, sentence, time_ns, named))
 
 
+def _describe_difference(first: str, first_value: Any, second: str, report: Agreed) -> str:
+    """Describe two different values that must be equal. The replica `second` has made the later `report`."""
+    old, new = (_omit_middle(describe_value(value, report.format)) for value in (first_value, report.value))
+    if old == new:  # the values differ only in a part that their descriptions omit
+        old, new = _omit_middle(repr(first_value)), _omit_middle(repr(report.value))
+    values = _PLURAL_BY_FORMAT.get(report.format, "values")
+    where = report.place if "after " in str(report.place) else f"for {report.place}"
+    if first == second:
+        return f"{first} reported two different {values} {where}.\nFirst it had {old}.\nLater it had {new}."
+    return (
+        f"{_capitalize(first)} and {second} had different {values} {where}.\n"
+        f"{_capitalize(first)} had {old}.\n{_capitalize(second)} had {new}."
+    )
+
+
 def _capitalize(source: str) -> str:
     """Capitalize a phrase such as "a replay of the log" for the start of a sentence, but leave a replica's name as it is."""
     return capitalize(source) if " " in source else source
-
-
-def _distinct(first: str, second: str) -> tuple[str, ...]:
-    return (first,) if first == second else (first, second)
 
 
 def _omit_middle(text: str) -> str:

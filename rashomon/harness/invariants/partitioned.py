@@ -14,6 +14,7 @@ invariants of its own replication protocol.
 from __future__ import annotations
 
 import zlib
+from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Any
@@ -62,7 +63,7 @@ class PartitionedInvariants(Invariants):
         self.parts: dict[str, set[str]] = {}
         """The participating groups of each transaction."""
         self.decisions: dict[str, bool] = {}
-        self.yes_votes: dict[str, set[str]] = {}
+        self.yes_votes: dict[str, set[str]] = defaultdict(set)
         """The groups that have voted yes, for each transaction."""
         self.locks: dict[str, dict[str, tuple[set[str], set[str]]]] = {}
         """The keys that a transaction has locked and the subset of them that it writes, by group and transaction."""
@@ -200,15 +201,15 @@ class PartitionedInvariants(Invariants):
         self._check_keys(group, f"transaction {transaction}", steps)
         keys, writes = {key for _, key, _ in steps}, {key for f, key, _ in steps if f != "r"}
         self.locks[group][transaction] = (keys, writes)
-        self.yes_votes.setdefault(transaction, set()).add(group)
+        self.yes_votes[transaction].add(group)
 
     def _check_keys(self, group: str, name: str, steps: Sequence[Any]) -> None:
         """Check that the group owns the keys of these steps, and that no other transaction holds a conflicting lock."""
         for f, key, _ in steps:
-            if self.owners[share_of(key)] != group:
+            if (owner := self.owners[share_of(key)]) != group:
                 sentence = (
                     f"{group} served a key that it does not own.\n"
-                    f"It let {name} use {key}, which belongs to {self.owners[share_of(key)] or 'no group'}."
+                    f"It let {name} use {key}, which belongs to {owner or 'no group'}."
                 )
                 self.violated(ONE_GROUP, sentence)
             for other, (keys, writes) in self.locks[group].items():
@@ -227,7 +228,7 @@ class PartitionedInvariants(Invariants):
                 f"Transaction {transaction} was first {_decision(first)} and then {_decision(commit)}."
             )
             self.violated(ONE_DECISION, sentence)
-        missing = self.parts[transaction] - self.yes_votes.get(transaction, set())
+        missing = self.parts[transaction] - self.yes_votes[transaction]
         if commit and missing:
             sentence = (
                 f"{group} committed a transaction without a yes vote from every participant.\n"
@@ -241,11 +242,10 @@ class PartitionedInvariants(Invariants):
 
     def _give(self, group: str, shares: Sequence[int]) -> None:
         for transaction, (keys, _) in self.locks[group].items():
-            moving = next((key for key in sorted(keys) if share_of(key) in shares), None)
-            if moving is not None:
+            if moving := [key for key in keys if share_of(key) in shares]:
                 sentence = (
                     f"{group} moved a locked key to another group.\n"
-                    f"Transaction {transaction} still had a lock on {moving}."
+                    f"Transaction {transaction} still had a lock on {min(moving)}."
                 )
                 self.violated(LOCKS_KEPT, sentence)
         for share in shares:
@@ -258,7 +258,7 @@ class PartitionedInvariants(Invariants):
     # ---- clients
 
     def _executed(self, client: str, sequence: int, result: Any) -> None:
-        if (client, sequence) in self.results and _writes(result):
+        if (client, sequence) in self.results and any(f != "r" for f, _, _ in result):
             self.violated(ONCE, f"Request {sequence} of {client} was executed twice.")
         self.results.setdefault((client, sequence), result)
 
@@ -281,7 +281,3 @@ def share_of(key: str) -> int:
 
 def _decision(commit: bool) -> str:
     return "committed" if commit else "aborted"
-
-
-def _writes(steps: Sequence[Any]) -> bool:
-    return any(f != "r" for f, _, _ in steps)

@@ -22,7 +22,7 @@ class PaxosInvariants(Invariants):
     def setup(self) -> None:
         self.promised: dict[str, dict[str, Ballot]] = {}
         """The highest proposal number in each replica's journal, by key and replica."""
-        self.accepted: dict[str, dict[str, Ballot]] = {}
+        self.accepted: dict[tuple[str, str], Ballot] = {}
         """The proposal number of the value that each replica last accepted, by key and replica."""
         self.votes: dict[str, Votes] = {}
         self.chosen: dict[str, Any] = {}
@@ -30,11 +30,7 @@ class PaxosInvariants(Invariants):
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         for record in records:
             if record["type"] in ("promise", "accepted"):
-                key, number = record["key"], as_ballot(record["n"])
-                promised = self.promised.setdefault(key, {})
-                promised[replica] = max(number, promised.get(replica, NO_BALLOT))
-                if record["type"] == "accepted":
-                    self._accept(replica, key, number, record["v"])
+                self._store(replica, record)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         kept: dict[str, Ballot] = {}
@@ -64,12 +60,17 @@ class PaxosInvariants(Invariants):
                     f"It went back from {describe_number(promised[replica])} to {describe_number(number)}."
                 )
                 self.violated(NEVER_BACK, sentence, replica)
-            promised[replica] = max(number, promised.get(replica, NO_BALLOT))
-            if kind == "accepted":
-                self._accept(replica, key, number, record["v"])
+            self._store(replica, record)
 
-    def _accept(self, replica: str, key: str, number: Ballot, value: Any) -> None:
-        self.accepted.setdefault(key, {})[replica] = number
+    def _store(self, replica: str, record: Record) -> None:
+        """Record a promise or an accepted value that the replica has on disk."""
+        key, number = record["key"], as_ballot(record["n"])
+        promised = self.promised.setdefault(key, {})
+        promised[replica] = max(number, promised.get(replica, NO_BALLOT))
+        if record["type"] == "promise":
+            return
+        value = record["v"]
+        self.accepted[key, replica] = number
         vote = self.votes.setdefault(key, {}).setdefault(number, Vote(value, set()))
         if vote.value != value:
             self._report_conflict(
@@ -101,8 +102,7 @@ class PaxosInvariants(Invariants):
                 f"{replica} sent a promise that was not on its disk.\nIt promised {describe_number(number)} for {key}."
             )
             self.violated(ON_DISK, sentence, replica)
-        elif as_ballot(message["n_a"]) != self.accepted.get(key, {}).get(replica, NO_BALLOT):
-            reported, accepted = as_ballot(message["n_a"]), self.accepted.get(key, {}).get(replica, NO_BALLOT)
+        elif (reported := as_ballot(message["n_a"])) != (accepted := self.accepted.get((key, replica), NO_BALLOT)):
             sentence = (
                 f"{replica} misreported the last proposal that it had accepted for {key}.\n"
                 f"It reported {describe_number(reported)}, but had {describe_number(accepted)} on disk."

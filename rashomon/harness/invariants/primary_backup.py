@@ -6,6 +6,7 @@ primary's view.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 
 from rashomon.harness.invariants.invariants import Invariants
@@ -22,13 +23,13 @@ class PrimaryBackupInvariants(Invariants):
         """The position on each replica's disk: the epoch's primary, the epoch's first view, and the number of the last
         update.
         """
-        self._last_updates: dict[str, dict[tuple[str, int], int]] = {replica: {} for replica in self.replicas}
+        self._last_updates: dict[str, dict[tuple[str, int], int]] = defaultdict(dict)
         """The last update that each replica had on disk in each epoch. It still counts after the replica moves to a new
         epoch.
         """
         self._position_by_read: dict[int, tuple[str, int, int]] = {}
         """The position that the serving replica had on disk when a read arrived, by the token of the read request."""
-        self.clients: dict[str, dict[str, int]] = {replica: {} for replica in self.replicas}
+        self.clients: dict[str, dict[str, int]] = defaultdict(dict)
         """The sequence number of each client's last request on each replica's disk, by replica and client."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
@@ -67,13 +68,11 @@ class PrimaryBackupInvariants(Invariants):
         self._last_updates[replica][primary, since] = applied
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
-        f = request.operation["f"]
         if self.machine.is_query(request.operation):
             self._check_read(replica, request, outcome)
             return
-        if outcome.type != "ok" or self.options.replication != "sync":
-            return
-        if f in self.machine.weakly_durable:
+        is_durable = request.operation["f"] not in self.machine.weakly_durable
+        if outcome.type != "ok" or self.options.replication != "sync" or not is_durable:
             return
         for member in self.members[replica]:
             if self.clients[member].get(request.client, -1) < request.sequence:

@@ -31,9 +31,9 @@ class QuorumInvariants(Invariants):
         self.overlap = self.read_quorum + self.write_quorum > len(self.replicas)
         self.copies: dict[str, dict[str, Ballot]] = {}
         """The version on each replica's disk, by key and replica."""
-        self.values: dict[str, dict[Ballot, Any]] = {}
+        self.values: dict[tuple[str, Ballot], Any] = {}
         """The effect of each write, by key and version."""
-        self.versions: dict[str, dict[str, list[Ballot]]] = {}
+        self.versions: dict[tuple[str, str], list[Ballot]] = {}
         """All versions that have a given value, by key and JSON-encoded value."""
         self.writes: dict[tuple[str, int], Ballot] = {}
         self.finished: dict[str, Ballot] = {}
@@ -51,9 +51,8 @@ class QuorumInvariants(Invariants):
             self.on_record(replica, record)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
-        before = {key: copies.pop(replica) for key, copies in self.copies.items() if replica in copies}
-        for record in records:
-            self.on_record(replica, record)
+        before = {key: copies[replica] for key, copies in self.copies.items() if replica in copies}
+        self.on_start(replica, records)
         for key, version in before.items():
             after = self.copies[key].get(replica, NO_BALLOT)
             if after < version:
@@ -70,14 +69,14 @@ class QuorumInvariants(Invariants):
             self.writes[record["client"], sequence] = as_ballot(number)
         else:
             key, (number, effect) = record["key"], record["copy"]
-        version, values = as_ballot(number), self.values.setdefault(key, {})
-        if version not in values:
-            values[version] = effect
-            self.versions.setdefault(key, {}).setdefault(as_json(effect and effect[1]), []).append(version)
-        elif values[version] != effect:
+        version = as_ballot(number)
+        if (key, version) not in self.values:
+            self.values[key, version] = effect
+            self.versions.setdefault((key, as_json(effect and effect[1])), []).append(version)
+        elif (first := self.values[key, version]) != effect:
             sentence = (
                 f"{replica} stored a second value under {describe_version(version)} of {key}.\n"
-                f"The version was first stored as {describe(values[version], 'effect')}.\n"
+                f"The version was first stored as {describe(first, 'effect')}.\n"
                 f"{replica} stored it as {describe(effect, 'effect')}."
             )
             self.violated(ONE_VALUE, sentence, replica)
@@ -85,9 +84,7 @@ class QuorumInvariants(Invariants):
         copies[replica] = max(version, copies.get(replica, NO_BALLOT))
 
     def on_request(self, replica: str, request: Request) -> None:
-        key = request.operation["key"]
-        if key in self.finished:
-            self._floors[request.token] = self.finished[key]
+        self._floors[request.token] = self.finished.get(request.operation["key"], NO_BALLOT)
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         floor, key = self._floors.pop(request.token, NO_BALLOT), request.operation["key"]
@@ -95,7 +92,7 @@ class QuorumInvariants(Invariants):
             return
         is_read = self.machine.is_query(request.operation)
         if is_read:
-            known = self.versions.get(key, {}).get(as_json(outcome.result), [])
+            known = self.versions.get((key, as_json(outcome.result)), [])
             candidates = [NO_BALLOT, *known] if outcome.result is None else known
         else:
             candidates = [self.writes.get((request.client, request.sequence), NO_BALLOT)]

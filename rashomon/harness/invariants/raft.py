@@ -72,12 +72,12 @@ class RaftInvariants(LogInvariants):
         """The highest term that had a leader."""
         self.last_led_terms = dict.fromkeys(self.replicas, 0)
         """The last term in which each replica was the leader."""
-        self._terms: dict[int, int] = {}
-        """The highest term that had a leader when a read arrived, by the token of the read request."""
+        self._reads: dict[int, tuple[int, float | None]] = {}
+        """The highest term that had a leader when a read arrived, and that time on the serving replica's clock, by the
+        token of the read request.
+        """
         self.lease_seconds = 0.0
         """How long a leader may serve reads after a majority has responded, on its own clock. It is 0 for plain Raft."""
-        self._arrived_at: dict[int, float] = {}
-        """The arrival time of each read on the serving replica's clock, by the token of the read request."""
         self._responded_at: dict[tuple[str, int], dict[str, float]] = {}
         """When each follower sent the latest response that its leader has received, on the leader's clock. The keys are
         `(leader, term)` and then the follower.
@@ -91,8 +91,8 @@ class RaftInvariants(LogInvariants):
         self.committed_members: dict[int, Disks] = {}
         """The committed configurations, by log index in increasing order. The initial configuration is not included."""
         self.committed: list[Entry] = [[0, None]]
-        self.committed_in: list[tuple[int, int]] = [(0, 0)]
-        """Pairs of a term and the index of the last entry that was committed during that term."""
+        self.committed_in = {0: 0}
+        """The index of the last entry that was committed during each term."""
 
     # ---- the journal
 
@@ -120,11 +120,7 @@ class RaftInvariants(LogInvariants):
             )
             self.violated(invariant, sentence, replica)
         index = before.log.last_index
-        if (
-            after.log.last_index < index
-            and after.log.last_removed < index
-            and before.log.last_term == after.log.last_term
-        ):
+        if after.log.last_index < index and before.log.last_term == after.log.last_term:
             sentence = (
                 f"{replica} lost log entries when it compacted its journal.\n"
                 f"It had entry {index} on disk, but the new journal ends at entry {after.log.last_index}."
@@ -234,10 +230,7 @@ class RaftInvariants(LogInvariants):
                 client, sequence, operation = entry[1]
                 self.execute(position, client, sequence, operation)
             self.finish_index(position)
-        if self.committed_in[-1][0] == term:
-            self.committed_in[-1] = (term, last)
-        else:
-            self.committed_in.append((term, last))
+        self.committed_in[term] = last
 
     # ---- members
 
@@ -265,7 +258,7 @@ class RaftInvariants(LogInvariants):
                 f"The previous change is entry {max(earlier)}, and the new change is entry {index}."
             )
             self.violated(ONE_CHANGE, sentence, leader)
-        elif all(committed_in != term for committed_in, _ in self.committed_in):
+        elif term not in self.committed_in:
             sentence = (
                 f"{started} before it had committed an entry of its term.\nThe change is entry {index} in term {term}."
             )
@@ -311,12 +304,10 @@ class RaftInvariants(LogInvariants):
                     self._on_leader(replica, term)
             case "appended":
                 self._on_appended(replica, journal, term, message["match"])
-            case "prevoted":
-                if message["granted"]:
-                    self.supporters.setdefault((message["stands"], peer), set()).add(journal.owner)
-            case "voted":
-                if message["granted"]:
-                    self._on_vote(replica, peer, journal, term)
+            case "prevoted" if message["granted"]:
+                self.supporters.setdefault((message["stands"], peer), set()).add(journal.owner)
+            case "voted" if message["granted"]:
+                self._on_vote(replica, peer, journal, term)
             case "vote":
                 log = journal.log
                 reported = (message["last_term"], message["last_index"])
@@ -333,11 +324,8 @@ class RaftInvariants(LogInvariants):
             self._report_uncommitted(replica, index)
         elif self.committed[index][0] != term:
             self._report_log(replica, f"entry {index} has term {term}", journal)
-        elif snapshot.get("members") != self._committed_members_at(index):
-            in_snapshot, in_log = (
-                " ".join(members or ("nobody",))
-                for members in (snapshot.get("members"), self._committed_members_at(index))
-            )
+        elif (listed := snapshot.get("members")) != (committed := self._committed_members_at(index)):
+            in_snapshot, in_log = (" ".join(members or ["nobody"]) for members in (listed, committed))
             sentence = (
                 f"{replica} had a snapshot with the wrong members.\n"
                 f"The snapshot after entry {index} lists {in_snapshot}, but the log lists {in_log}."
@@ -384,7 +372,7 @@ class RaftInvariants(LogInvariants):
             )
             self.violated(ELECTED, sentence, replica)
         log = self.journals[replica].log
-        earlier, index = max((entry for entry in self.committed_in if entry[0] < term), default=(0, 0))
+        earlier, index = max((entry for entry in self.committed_in.items() if entry[0] < term), default=(0, 0))
         if index > log.last_removed and log.term(index) != self.committed[index][0]:
             self.violated(
                 NOTHING_LOST,
@@ -422,9 +410,7 @@ class RaftInvariants(LogInvariants):
     def on_request(self, replica: str, request: Request) -> None:
         super().on_request(replica, request)
         if self.machine.is_query(request.operation):
-            self._terms[request.token] = self.newest_term
-            if self.clocks.read is not None:
-                self._arrived_at[request.token] = self.clocks.read(replica)
+            self._reads[request.token] = self.newest_term, self.clocks.read(replica) if self.clocks.read else None
 
     def on_receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
         if message["round"]:  # a response without a round only informs an old leader of a later term
@@ -435,7 +421,7 @@ class RaftInvariants(LogInvariants):
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         super().on_reply(replica, request, outcome, position)
-        newest, arrived_at = self._terms.pop(request.token, 0), self._arrived_at.pop(request.token, None)
+        newest, arrived_at = self._reads.pop(request.token, (0, None))
         if arrived_at is not None and outcome.type == "ok":
             self.check_confirmed(replica, request, arrived_at)
         if outcome.type == "ok" and newest > self.last_led_terms[replica] and self.trusts_reads():

@@ -6,6 +6,7 @@ import heapq
 import itertools
 import json
 from collections.abc import Iterator, Mapping
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -33,7 +34,8 @@ def check_recorded_actions(
     monitor = InvariantMonitor(protocol, machine, options, spec.replica_names, invariants, model, spec.initial_members)
     starts = itertools.count(1)
     offsets: dict[str, int] = {}  # request tokens restart at 1 with each incarnation, but must be unique here
-    for time_ns, replica, line in heapq.merge(*(action_lines(replica, path) for replica, path in files.items())):
+    logs = [action_lines(replica, path) for replica, path in files.items()]
+    for time_ns, replica, line in heapq.merge(*logs, key=itemgetter(0, 1)):
         if time_ns > until_ns or "end" in line:
             break
         if "acts" in line:
@@ -53,23 +55,12 @@ def check_recorded_actions(
     return invariants
 
 
-class _ActionLine(dict[str, Any]):
-    """A parsed line of an action log.
-
-    It defines `<` as always false. `heapq.merge` compares two lines if their times and replicas are equal, and plain
-    dicts would raise a TypeError.
-    """
-
-    def __lt__(self, other: object) -> bool:
-        return False
-
-
-def action_lines(replica: str, path: Path) -> Iterator[tuple[int, str, _ActionLine]]:
+def action_lines(replica: str, path: Path) -> Iterator[tuple[int, str, dict[str, Any]]]:
     """Yield the time, the replica and the content of each complete line of an action log."""
     with path.open("rb") as file:
         for text in file:
             try:
-                line = _ActionLine(json.loads(text))
+                line = json.loads(text)
             except ValueError:  # a kill cut this line short, before any of its output left the replica
                 continue
             yield line["time"], replica, line

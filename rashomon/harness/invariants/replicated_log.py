@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from rashomon.harness.invariants.invariants import Invariants, InvariantsContext
-from rashomon.harness.invariants.service import LastRequests, first_difference
+from rashomon.harness.invariants.service import LastRequests
 from rashomon.node.codec import copy
 from rashomon.node.describe import describe_value
 from rashomon.node.machine import Machine, Operation
@@ -97,40 +97,35 @@ class LogInvariants(Invariants):
             _, client, sequence, operation, result = later.popleft()
             self._snapshot_state.apply(operation)
             self._snapshot_clients[client] = [sequence, result]
-        wrong_part = None
-        if copy(self._snapshot_state.snapshot()) != machine:
-            wrong_part = "state"
-        elif copy(self._snapshot_clients) != clients:
-            wrong_part = "client table"
-        else:
-            self._snapshots += 1
-            # Only the 1st, 2nd, 4th, 8th, ..., because restoring is slow.
-            if self._snapshots & (self._snapshots - 1) == 0:
-                self._read_snapshot(replica, index, machine)
-        if wrong_part is not None:
+        has_right_state = copy(self._snapshot_state.snapshot()) == machine
+        if not has_right_state or copy(self._snapshot_clients) != clients:
             self.violated(
                 SNAPSHOT,
-                f"{replica} had a snapshot with the wrong {wrong_part}.\n"
+                f"{replica} had a snapshot with the wrong {'client table' if has_right_state else 'state'}.\n"
                 f"The snapshot after {self.index_name} {index} differs from a replay of the log up to that point.",
                 replica,
             )
+            return
+        self._snapshots += 1
+        if self._snapshots.bit_count() == 1:  # only the 1st, 2nd, 4th, 8th, ..., because restoring is slow
+            self._read_snapshot(replica, index, machine)
 
     def _read_snapshot(self, replica: str, index: int, snapshot: Any) -> None:
         """Check that a state machine restored from the snapshot behaves like the state machine that produced the snapshot."""
         restored = self.machine()
         restored.restore(snapshot)
-        operation = first_difference(self._snapshot_state, restored, self._last_operations)
-        if operation is not None:
-            expected, actual = (
-                describe(machine.execute(operation).result) for machine in (self._snapshot_state, restored)
-            )
-            self.violated(
-                SNAPSHOT,
-                f"A snapshot of {replica} did not restore the original state.\n"
-                f"After {self.index_name} {index}, a replay of the log returns {expected} for {describe(operation)}.\n"
-                f"A state machine restored from the snapshot returns {actual}.",
-                replica,
-            )
+        for operation in self._last_operations:
+            expected, actual = self._snapshot_state.execute(operation), restored.execute(operation)
+            if copy(expected) != copy(actual):
+                self.violated(
+                    SNAPSHOT,
+                    f"A snapshot of {replica} did not restore the original state.\n"
+                    f"After {self.index_name} {index}, a replay of the log returns {describe(expected.result)} "
+                    f"for {describe(operation)}.\n"
+                    f"A state machine restored from the snapshot returns {describe(actual.result)}.",
+                    replica,
+                )
+                return
 
     def executed(self) -> Collection[tuple[str, int]]:
         return self.results

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import Iterable
 from typing import Any
 
 from rashomon.harness.checkers.models import MODELS
@@ -17,8 +16,7 @@ from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.user_model import guard_model
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.node.codec import copy
-from rashomon.node.machine import Machine, Operation
+from rashomon.node.machine import Operation
 
 MAX_STATES = 50  # possible states of one key in a nondeterministic model; above this, the key is not checked
 
@@ -77,11 +75,3 @@ class ModelVerifier:
         if changes_state or not after:
             self._states[part] = after if len(after) <= MAX_STATES else []
         return next(step for step in steps if isinstance(step, str)) if is_impossible else None
-
-
-def first_difference(first: Machine, second: Machine, operations: Iterable[Operation]) -> Operation | None:
-    """Return the first of the operations on which the two state machines behave differently, or None if they agree on all."""
-    return next(
-        (operation for operation in operations if copy(first.execute(operation)) != copy(second.execute(operation))),
-        None,
-    )

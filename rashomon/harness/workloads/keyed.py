@@ -234,14 +234,17 @@ class KeyedWorkload(Workload):
         """Return a unique integer, an edge case, or a value similar to other values of its key."""
         unique = self.number(process, number)
         if (near := self.near_number(process, number)) is not None:
-            return _choose(near_values(near), self.seed, process, number)
+            values = near_values(near)
+            return values[int(random_share_for(self.seed, "near value", process, number) * len(values))]
         if not self.options.odd_values:
             return unique
-        group, round, position = self.group(client_of(process, self.clients)), *divmod(number, _OPERATIONS_PER_ROUND)
+        client = client_of(process, self.clients)
+        group = self.group(client)
+        round, position = divmod(number, _OPERATIONS_PER_ROUND)
         members = self.members(group)
         # In each round, exactly one operation of the group writes the next empty value.
         turn = int(random_share_for(self.seed, "empty value", group, round) * _OPERATIONS_PER_ROUND * len(members))
-        if turn == position * len(members) + client_of(process, self.clients) - members.start:
+        if turn == position * len(members) + client - members.start:
             first = int(random_share_for(self.seed, "first empty value", group) * len(EMPTY_VALUES))
             value = EMPTY_VALUES[(first + round) % len(EMPTY_VALUES)]
             return unique if value is None and not self.takes_null else value
@@ -288,10 +291,6 @@ class KeyedWorkload(Workload):
         return [*rng_for(self.seed, "final reads").sample(keys[:-latest], limit // 2), *keys[-latest:]]
 
 
-def _choose(values: Sequence[Any], seed: int, process: int, number: int) -> Any:
-    return values[int(random_share_for(seed, "near value", process, number) * len(values))]
-
-
 def choose_by_weight(rng: random.Random, weights: Mapping[str, float]) -> str:
     """Return a random key of `weights`, with probability proportional to its weight."""
     remaining = rng.random() * sum(weights.values())
@@ -299,4 +298,4 @@ def choose_by_weight(rng: random.Random, weights: Mapping[str, float]) -> str:
         remaining -= weight
         if remaining < 0:
             return f
-    return max(weights, key=lambda f: weights[f])
+    return max(weights, key=weights.__getitem__)

@@ -5,14 +5,20 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from contextlib import closing
 from dataclasses import dataclass, field, replace
 from queue import SimpleQueue
-from typing import Any
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Result, Task, Wait, WorkloadClient
+from rashomon.harness.workloads.client_process import (
+    ClientContext,
+    ClientProcess,
+    Result,
+    Task,
+    Wait,
+    WorkloadClient,
+    back_off,
+)
 from rashomon.harness.workloads.pacing import Pace, first_unused_process
 from rashomon.harness.workloads.replica_selectors import ReplicaSelector
 from rashomon.node.machine import Operation
@@ -84,7 +90,18 @@ class ManualCall:
     result: Future[Result] = field(default_factory=Future)
 
 
-class ManualClient(ClientProcess):
+class _SingleClient(ClientProcess):
+    """A client that is not one of the workload's, and so continues under the next free process number."""
+
+    def __init__(self, context: ClientContext, numbers: ProcessNumbers) -> None:
+        super().__init__(replace(context, delays_retries=False), numbers.take(), moves=True)
+        self._numbers = numbers
+
+    def continue_as(self, process: int) -> None:
+        super().continue_as(self._numbers.take(self.process))
+
+
+class ManualClient(_SingleClient):
     """Sends the operations in its queue, one at a time. It blocks while the queue is empty, so it needs real threads."""
 
     def __init__(
@@ -99,11 +116,10 @@ class ManualClient(ClientProcess):
         called after each operation.
         """
         spec = context.spec.model_copy(update={"attempts": _MAX_ATTEMPTS})
-        super().__init__(replace(context, spec=spec, delays_retries=False), numbers.take(), moves=True)
+        super().__init__(replace(context, spec=spec), numbers)
         self.home = home
         self.calls: SimpleQueue[ManualCall | None] = SimpleQueue()
         """The operations to send. None ends the client."""
-        self._numbers = numbers
         self._replicas = replicas
         self._on_idle = on_idle
         self._attempted: list[str] = []
@@ -124,8 +140,12 @@ class ManualClient(ClientProcess):
     def _send(self, call: ManualCall) -> Task[Result]:
         context, self._attempted = self.context, []
         selector = self.selector if self.home is None else HomeSelector(self._replicas, self.home, context.seed)
-        steps = self.perform(call.operation, selector)
-        outcome = yield from _stop_retries_at(context.now() + call.retry_seconds, context.now, steps)
+        deadline = context.now() + call.retry_seconds
+
+        def before_retry(seconds: float) -> Task[bool]:
+            return context.now() + seconds >= deadline or (yield from back_off(seconds))
+
+        outcome = yield from self.perform(call.operation, selector, before_retry)
         if outcome is None:
             raise RunFailed("the operation could not be recorded, because the history is closed or its disk is full")
         return Result(outcome, self._attempted[-1], len(self._attempted))
@@ -134,37 +154,16 @@ class ManualClient(ClientProcess):
         super().record_attempt(replica, outcome, called)
         self._attempted.append(replica)
 
-    def continue_as(self, process: int) -> None:
-        super().continue_as(self._numbers.take(self.process))
 
-
-class RecoveryProbe(ClientProcess):
+class RecoveryProbe(_SingleClient):
     """Repeats an operation until the cluster has recovered, and fails over to other replicas meanwhile."""
 
     def __init__(self, context: ClientContext, numbers: ProcessNumbers, operation: Operation, replica: str) -> None:
-        super().__init__(replace(context, delays_retries=False), numbers.take(), moves=True)
+        super().__init__(context, numbers)
         self.selector.select(replica)
-        self._numbers = numbers
         self._operation = operation
 
     def run(self) -> Task[None]:
         while self.context.outcomes.recovered_at is None and not (yield Wait(self.selector.delay_seconds())):
             if (yield from self.perform(self._operation)) is None:
                 return
-
-    def continue_as(self, process: int) -> None:
-        super().continue_as(self._numbers.take(self.process))
-
-
-def _stop_retries_at(deadline: float, now: Callable[[], float], steps: Task[Outcome | None]) -> Task[Outcome | None]:
-    """Run the steps of an operation, and tell them to stop instead of waiting beyond the deadline for another attempt."""
-    response: Any = None
-    with closing(steps):
-        while True:
-            try:
-                request = steps.send(response)
-            except StopIteration as end:
-                outcome: Outcome | None = end.value
-                return outcome
-            is_late = isinstance(request, Wait) and now() + request.seconds >= deadline
-            response = True if is_late else (yield request)

@@ -139,16 +139,11 @@ class RegisterOptions(StoredValueOptions):
         options = super()._leave_out_unused(serialize)
         if self.shared_keys and not self.readers:
             del options["readers"]
-        if not self.mixed_keys:
-            del options["mixed_keys"]
-        if not self.delete:
-            del options["delete"]
         if self.single_write is None:
             del options["single_write"]
-        if not self.single_overwrite:
-            del options["single_overwrite"]
-        if not self.ballast_mib:
-            del options["ballast_mib"]
+        for name in ("mixed_keys", "delete", "single_overwrite", "ballast_mib"):
+            if not getattr(self, name):
+                del options[name]
         return options
 
     @model_validator(mode="after")
@@ -210,12 +205,12 @@ class Register(KeyedWorkload):
             return operation
         if self._is_single_write(client, number):
             return {"f": "write", "key": f"{self.key_prefix}{client}.w{number}", "value": self.number(process, number)}
-        key, f = self.key(process, number), self._function(process, number)
-        if f == "read":
-            return {"f": "read", "key": key, "value": None}
+        key = self.key(process, number)
+        weights = {"read": self.options.read, "write": self.options.write, "cas": self.options.cas}
+        f = "read" if self._only_reads(client) else choose_by_weight(self.rng(process, number), weights)
         if f == "cas":
             return {"f": f, "key": key, "value": [None, self.comparable_value(process, number)]}
-        return {"f": f, "key": key, "value": self.value(process, number)}
+        return {"f": f, "key": key, "value": self.value(process, number) if f == "write" else None}
 
     def _deletion_step(self, client: int, number: int) -> DeletionStep | None:
         options = self.options
@@ -250,13 +245,6 @@ class Register(KeyedWorkload):
 
     def _has_own_keys(self, client: int) -> bool:
         return client < _MAX_CLIENTS_WITH_OWN_KEYS and not self._only_reads(client)
-
-    def _function(self, process: int, number: int) -> str:
-        options = self.options
-        if self._only_reads(client_of(process, self.clients)):
-            return "read"
-        weights = {"read": options.read, "write": options.write, "cas": options.cas}
-        return choose_by_weight(self.rng(process, number), weights)
 
     def _only_reads(self, client: int) -> bool:
         if not (self.options.readers or (self.options.shared_keys and not self.options.mixed_keys)):

@@ -42,13 +42,12 @@ def record_from_intervals(operations: list[HistoryOperation], line_of: Callable[
     Raises `BadLine` if two operations of one process overlap. `line_of` maps an index in `operations` to a line number.
     """
     last: dict[int | str, HistoryOperation] = {}
-    numbers = {id(operation): number for number, operation in enumerate(operations)}
     ordered = sorted(operations, key=lambda operation: operation.call_ns)
     for operation in ordered:
         before = last.get(operation.process)
         if before is not None and before.return_ns is not None and before.return_ns > operation.call_ns:
             raise BadLine(
-                line_of(numbers[id(operation)]),
+                line_of(operations.index(operation)),
                 f"process {operation.process} calls {operation.f} at {in_seconds(operation.call_ns)}, while its {before.f} was "
                 f"pending (from {in_seconds(before.call_ns)} to {in_seconds(before.return_ns)}): a process can have only one "
                 "pending operation",

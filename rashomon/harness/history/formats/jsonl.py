@@ -408,11 +408,7 @@ def _blocks(path: Path) -> Iterator[bytes]:
 
 def _is_json(line: bytes) -> bool:
     try:
-        _parse(line)
+        parse_json(line.decode(errors="replace"))
     except ValueError:
         return False
     return True
-
-
-def _parse(line: bytes) -> Any:
-    return parse_json(line.decode(errors="replace"))

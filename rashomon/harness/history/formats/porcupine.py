@@ -15,6 +15,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cache
 from itertools import islice
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -47,11 +48,6 @@ class _NumberUse:
     takes_value: bool = False
     returns_value: bool = False
 
-    def add(self, operation: dict[str, Any]) -> None:
-        output = operation.get("Output")
-        self.takes_value |= bool(_lowercase_fields(operation["Input"]).get("value"))
-        self.returns_value |= bool(output if isinstance(output, str) else _lowercase_fields(output).get("value"))
-
 
 class _PendingCall(NamedTuple):
     """A call event that has not returned yet."""
@@ -83,7 +79,7 @@ def is_porcupine_log(path: Path) -> bool:
 
 def _read_log(path: Path) -> Iterator[tuple[int, Event]]:
     results = ResultTracker()
-    keys: dict[str, Any] = {}
+    parse_key = cache(edn.loads)
     for number, line in numbered_lines(path):
         if not line.strip():
             continue
@@ -93,9 +89,7 @@ def _read_log(path: Path) -> Iterator[tuple[int, Event]]:
                 number, "not an operation of a key-value log (:process, :type, :f, :key and :value in this order)"
             )
         process, kind, f, key, value = match.groups()
-        if key not in keys:
-            keys[key] = edn.loads(key)
-        event: Event = {"process": int(process), "type": kind, "f": f, "key": keys[key], "value": edn.loads(value)}
+        event: Event = {"process": int(process), "type": kind, "f": f, "key": parse_key(key), "value": edn.loads(value)}
         yield number, results.add_result(event)
 
 
@@ -116,13 +110,10 @@ def _read_events(path: Path) -> Iterator[tuple[int, Event]]:
         if is_return:
             invocation, given = pending_by_id.pop(call_id)
             outcome, result = _read_output(item.get("Value"), invocation["f"], line)
-            if type(number := _lowercase_fields(given)["op"]) is int:
-                use_by_number.setdefault(number, _NumberUse(line)).add({"Input": given, "Output": item.get("Value")})
+            _note_use(use_by_number, given, item.get("Value"), line)
             if outcome == "ok":  # a process never continues after an unknown outcome
                 busy_processes.remove(invocation["process"])
-            event = invocation.copy()
-            event["type"] = outcome
-            event["value"] = result if invocation["f"] == "get" else invocation["value"]
+            event = invocation | {"type": outcome, "value": result if invocation["f"] == "get" else invocation["value"]}
         else:
             f, key, value = _read_input(item.get("Value"), line)
             while process in busy_processes:  # Porcupine does not require distinct client IDs, so all may be 0
@@ -141,8 +132,7 @@ def _read_operations(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
     for line, item in json_objects(path):
         f, key, value = _read_input(item.get("Input"), line)
         outcome, result = _read_output(item.get("Output"), f, line)
-        if type(number := _lowercase_fields(item["Input"])["op"]) is int:
-            use_by_number.setdefault(number, _NumberUse(line)).add(item)
+        _note_use(use_by_number, item["Input"], item.get("Output"), line)
         client, call, returned = item.get("ClientId", item.get("ClientID", 0)), item.get("Call"), item.get("Return")
         if type(client) is not int or type(call) is not int or type(returned) is not int:
             raise BadLine(line, "ClientId, Call and Return must be integers, with the times in nanoseconds")
@@ -166,6 +156,15 @@ def _read_operations(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
             ),
         )
     _check_numbering(use_by_number)
+
+
+def _note_use(use_by_number: dict[int, _NumberUse], given: Any, output: Any, line: int) -> None:
+    """Record the values that an operation takes and returns, if its `Op` is a number."""
+    fields = _lowercase_fields(given)
+    if type(fields["op"]) is int:
+        use = use_by_number.setdefault(fields["op"], _NumberUse(line))
+        use.takes_value |= bool(fields.get("value"))
+        use.returns_value |= bool(output if isinstance(output, str) else _lowercase_fields(output).get("value"))
 
 
 def _check_numbering(use_by_number: dict[int, _NumberUse]) -> None:

@@ -122,7 +122,8 @@ class HistoryReader:
         self.path = path
         self.format = format
         self._copy = copy
-        self._file = path if copy is None else Path(copy.name)
+        self.file = path if copy is None else Path(copy.name)
+        """The file that holds the history: `path`, or the copy of a pipe."""
         self.line = 0
         """The number of the line on which the most recently read event ended, counted from 1."""
         self.has_intervals = False
@@ -142,18 +143,13 @@ class HistoryReader:
         if self._copy is not None:
             self._copy.close()
 
-    @property
-    def file(self) -> Path:
-        """The file that holds the history: `path`, or the copy of a pipe."""
-        return self._file
-
     @cached_property
     def has_transactions(self) -> bool:
         """Whether the file is a table of transactions, or one of its first operations is a transaction."""
         rows = Rows(are_transactions=True)
         # Reading the file will report a bad line.
         with self._errors_with_location(), suppress(BadLine):
-            items = islice(_PARSERS[self.format](self._file, rows), ITEMS_TO_RECOGNIZE)
+            items = islice(_PARSERS[self.format](self.file, rows), ITEMS_TO_RECOGNIZE)
             if any(holds_transaction(item) for _, item in items):
                 return True
         return rows.has_steps_column
@@ -168,9 +164,9 @@ class HistoryReader:
     @property
     def is_complete(self) -> bool:
         """Whether the last event is recognizably complete even without a line break, for example by its closing bracket."""
-        if self.format == "jsonl" or (self.format == "porcupine" and not is_porcupine_log(self._file)):
+        if self.format == "jsonl" or (self.format == "porcupine" and not is_porcupine_log(self.file)):
             with self._errors_with_location():
-                if has_incomplete_last_line(self._file):
+                if has_incomplete_last_line(self.file):
                     return False
         if self._ends_with_bracket:
             return self._end.rstrip(b"\0 \t\r\n")[-1:] in (b"}", b"]", b")")
@@ -178,11 +174,11 @@ class HistoryReader:
 
     @property
     def _ends_with_bracket(self) -> bool:
-        return self.format in _BRACKETED and not is_log_file(self._file)
+        return self.format in _BRACKETED and not is_log_file(self.file)
 
     @property
     def _end(self) -> bytes:
-        with self._errors_with_location(), self._file.open("rb") as file:
+        with self._errors_with_location(), self.file.open("rb") as file:
             file.seek(max(0, file.seek(0, os.SEEK_END) - 64))
             return file.read()
 
@@ -212,7 +208,7 @@ class HistoryReader:
     def _read_ordinary(self, whole: bool, collector: StepCollector | None) -> PairedOperations | None:
         """Read a history of events on the fast path. Return None if anything is unusual or invalid."""
         if self.format == "jsonl":
-            record = read_operations(self._file, self._report, collector)
+            record = read_operations(self.file, self._report, collector)
             self._lines = record.lines if record else ()
             return record
         items = self._start_reading(whole, collector is not None)
@@ -342,7 +338,7 @@ class HistoryReader:
     def _items(self) -> Iterator[Any]:
         """Yield the file's events or operations, while recording their line numbers and reporting progress."""
         lines = self._lines = array("q")
-        for number, (line, item) in enumerate(_PARSERS[self.format](self._file, self._rows)):
+        for number, (line, item) in enumerate(_PARSERS[self.format](self.file, self._rows)):
             self.line = line
             lines.append(line)
             yield item
@@ -351,7 +347,7 @@ class HistoryReader:
 
     def _items_before_truncation(self) -> Iterator[Any]:
         """Yield the file's events or operations, except for the contents of the last line if that line may be truncated."""
-        last = max((number for number, line in numbered_lines(self._file) if line.strip()), default=0)
+        last = max((number for number, line in numbered_lines(self.file) if line.strip()), default=0)
         items, is_first = self._items(), True
         last_row: HistoryOperation | None = None
         while True:
@@ -442,16 +438,14 @@ def _copy_pipe(path: Path, report: Callable[[int], None]) -> IO[bytes]:
     pipe = os.dup(0) if path == STANDARD_INPUT else os.open(path, os.O_RDONLY)
     copy = NamedTemporaryFile(prefix="history-")  # noqa: SIM115 - the reader closes it
     try:
-        copied = 0
         while True:
-            report(copied)
+            report(copy.tell())
             if not select.select([pipe], [], [], _POLL_SECONDS)[0]:
                 continue
             chunk = os.read(pipe, _CHUNK_BYTES)
             if not chunk:
                 break
             copy.write(chunk)
-            copied += len(chunk)
         copy.flush()
     except BaseException:
         copy.close()

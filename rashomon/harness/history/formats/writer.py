@@ -126,10 +126,6 @@ def _implies_result(event: Event, kind: str) -> bool:
     return result is None or (canonical(result) != canonical(value) and not fills_in(event["f"], value, result))
 
 
-def _clients(events: Iterable[Event]) -> Iterable[Event]:
-    return (event for event in events if event["process"] not in (NEMESIS, HARNESS))
-
-
 def _write_jsonl(events: Iterable[Event], file: TextIO) -> None:
     file.writelines(json.dumps(event, ensure_ascii=False, separators=(",", ":")) + "\n" for event in events)
 
@@ -216,7 +212,9 @@ def _write_log(events: Iterable[Event], file: TextIO) -> None:
 
 def _write_porcupine(events: Iterable[Event], file: TextIO) -> None:
     processes = _ProcessNames(_is_number)
-    for event in _clients(events):
+    for event in events:
+        if event["process"] in (NEMESIS, HARNESS):
+            continue
         kind, f, value, result = event["type"], event["f"], event.get("value"), event.get("result")
         where = f"event {event.get('index')} can't be written to a key-value log of Porcupine: it supports"
         if f not in ("get", "put", "append"):
