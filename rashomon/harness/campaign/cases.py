@@ -16,16 +16,19 @@ from rashomon.harness.campaign.axes import (
     parse_system,
     parse_workload,
 )
-from rashomon.harness.campaign.check_point import check_point
-from rashomon.harness.campaign.checker_fit import check_checker_fit
-from rashomon.harness.campaign.client_placement import with_clients_for_all_replicas
 from rashomon.harness.campaign.consistency import check_overrides
-from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
+from rashomon.harness.campaign.defaults import (
+    complete_case,
+    complete_scenario,
+    default_workload,
+    with_clients_for_all_replicas,
+)
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
 from rashomon.harness.campaign.extension_rules import workload_rules
 from rashomon.harness.campaign.fault_syntax import name_without, parse_nemesis
 from rashomon.harness.campaign.ignored_settings import (
     IgnoredSetting,
+    check_checker_fit,
     ignored_in_faults,
     ignored_in_sections,
     ignored_in_system,
@@ -34,6 +37,7 @@ from rashomon.harness.campaign.validate import (
     check_checker_options,
     check_client,
     check_fit,
+    check_point,
     check_scenario,
     find_class,
 )

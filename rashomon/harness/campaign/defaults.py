@@ -5,6 +5,7 @@ Because all defaults are stored with a run, a later change to a default does not
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
@@ -15,19 +16,21 @@ from pydantic import BaseModel, ValidationError
 from rashomon.harness.campaign.checks import can_check_deletes, checker_names, default_checkers
 from rashomon.harness.campaign.consistency import with_promised_checkers, workload_for_promise
 from rashomon.harness.campaign.extension_rules import cluster_rules
-from rashomon.harness.campaign.promises import with_system_promises
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.fault_catalog import FAULTS, with_implied_options
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, FaultStream, Named, RunSpec
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.routers import has_routers
 from rashomon.harness.systems.system import CAUSAL_MODELS, WEAK_MODELS, System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
+from rashomon.harness.workloads.stale_reads import looks_for_stale_reads
 from rashomon.harness.workloads.workload import Workload, WorkloadTraits
+from rashomon.harness.yaml_document import explain, validation_error
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.registry import UnknownName, declared_traits
@@ -229,7 +232,7 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
         defaults |= workload_class.eventual_options
     if "odd_values" in model.model_fields and not system.takes_odd_values:
         defaults["odd_values"] = 0.0
-    if system.client_interface is not None and workload_class.machine:
+    if client is not None and workload_class.machine:
         machine = MACHINES[workload_class.machine]
         lacking = {name for name in machine.functions if system.unsupported_reason(machine, [name])}
         defaults |= dict.fromkeys(lacking & set(model.model_fields), 0.0)
@@ -352,3 +355,60 @@ def _complete(chosen: _Chosen, model: type[BaseModel]) -> _Chosen:
 
 def _with_defaults(model: type[BaseModel], options: Mapping[str, Any]) -> dict[str, Any]:
     return model.model_validate(options).model_dump(mode="json")
+
+
+def with_system_promises(case: RunSpec, system: System) -> Named:
+    """Return the case's workload with its `options_from_system` filled in. The system's options must be complete.
+
+    The campaign may not set an option in both places, because the checker would then expect more than the client asks for.
+    """
+    workload, workload_class, name = case.workload, WORKLOADS[case.workload.name], short_name(case.system.name)
+    options = dict(workload.options)
+    if system.workload_defaults.get("single_queue") and not options.get("single_queue", True):
+        raise validation_error(f"the requests of {name} have no {{key}}: remove `single_queue`", "workloads")
+    client = system.client_interface
+    if options.get("sql_levels") and not (client and "sql_levels" in client.workload_defaults(case.system.options)):
+        raise validation_error(f"{name} has no `sql` section: remove `sql_levels`", "workloads")
+    for option in workload_class.options_from_system:
+        if system.needs_state_machine:
+            if options.get(option):
+                sentence = (
+                    f"`{option}` describes an external system, but {name} runs a built-in state machine: remove it"
+                )
+                raise validation_error(sentence, "workloads")
+        elif option in case.system.options:
+            if option in options:
+                sentence = f"`{option}` is an option of {name}, which the workload follows: set it under `systems`"
+                raise validation_error(sentence, "workloads")
+            options[option] = case.system.options[option]
+    try:
+        workload_class.Options.model_validate(options)
+    except ValidationError as error:
+        raise validation_error(f"system {name!r}, {explain(error, workload_class.Options)[0]}", "systems") from error
+    return workload.model_copy(update={"options": options})
+
+
+def with_clients_for_all_replicas(case: RunSpec, system: System) -> RunSpec:
+    """Raise the default number of clients if the cluster needs more, and record to how many replicas they are pinned.
+
+    The case must have passed validation. It loses its `dedicated_readers` if it cannot show stale reads, since one campaign
+    may have workloads of both kinds.
+    """
+    if case.clients.dedicated_readers and not looks_for_stale_reads(case):
+        case = case.model_copy(update={"clients": case.clients.model_copy(update={"dedicated_readers": False})})
+    clients = case.clients
+    if clients.replica is not None or case.scenario is not None:
+        return case
+    serving = _count_serving_replicas(case, system)
+    alternates_readers = clients.mode == "pinned" and case.workload.options.get("shared_keys") is True
+    needed = 2 * serving if alternates_readers or clients.dedicated_readers else serving
+    if "concurrency" not in clients.model_fields_set and clients.concurrency < needed:
+        clients = clients.model_copy(update={"concurrency": needed})
+    return case.model_copy(update={"clients": clients, "pinned_replicas": serving if alternates_readers else 0})
+
+
+def _count_serving_replicas(case: RunSpec, system: System) -> int:
+    with_parts = copy.copy(system)
+    if case.parts:
+        with_parts.parts = case.part_by_replica
+    return sum(map(with_parts.serves_clients, case.replica_names))

@@ -17,13 +17,11 @@ from pydantic import BaseModel, ValidationError
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.fault import Fault, RunContext
-from rashomon.faults.targets import TARGETS
+from rashomon.faults.targets import TARGETS, did_you_mean
 from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
 from rashomon.harness.campaign.extension_rules import workload_rules
-from rashomon.harness.campaign.point_triggers import point_problem
-from rashomon.harness.campaign.request_steps import step_problem
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.options import CheckerOptions
@@ -35,7 +33,17 @@ from rashomon.harness.history.scenes import SCENE_SECONDS, SCENES
 from rashomon.harness.history.values import show
 from rashomon.harness.scenes.levels import required_levels
 from rashomon.harness.sources import short_name, source_of
-from rashomon.harness.spec.run import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
+from rashomon.harness.spec.point import PointCondition, RequiredEvent
+from rashomon.harness.spec.run import (
+    ChecksSpec,
+    FaultChoice,
+    Named,
+    RunSpec,
+    ScenarioFault,
+    ScenarioOperation,
+    ScenarioSpec,
+    Trigger,
+)
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS
 from rashomon.harness.systems.maintenance import problem_of_maintenance
@@ -107,8 +115,13 @@ def check_fit(case: RunSpec, system: System, system_number: int, nemesis_number:
             check_options(system.Options, "system", case.system.name, changed, "explore", "options")
     for name, events in ((case.explore and case.explore.triggers) or {}).items():
         _find_fault(name, "explore", "triggers")  # imports a user's fault, which `ExploreSpec` could not check
-        if problem := trigger_problem(name, events):
-            raise validation_error(problem, "explore", "triggers")
+        _reject(trigger_problem(name, events), "explore", "triggers")
+
+
+def _reject(problem: str | None, *key_path: str | int) -> None:
+    """Raise a validation error if there is a problem."""
+    if problem:
+        raise validation_error(problem, *key_path)
 
 
 def _check_replicas(case: RunSpec, system: System, *key_path: str | int) -> None:
@@ -125,10 +138,8 @@ def _check_replicas(case: RunSpec, system: System, *key_path: str | int) -> None
             raise validation_error(
                 f"{name!r} can't name a replica, because it is reserved: use names such as n1", "names"
             )
-    if problem := system.problem_of_case(case):
-        raise validation_error(problem, *key_path)
-    if problem := problem_of_maintenance(case, system):
-        raise validation_error(problem, "maintenance")
+    _reject(system.problem_of_case(case), *key_path)
+    _reject(problem_of_maintenance(case, system), "maintenance")
     _check_opening(case, system)
 
 
@@ -219,10 +230,8 @@ def check_system(name: str, options: Mapping[str, Any], bugs: Any) -> System:
         system = make_system(name)
     except UnknownName as error:
         raise validation_error(error) from error
-    if source_of(name).is_python_class and (
-        problem := class_problem(PROTOCOLS[name]) or traits_problem(PROTOCOLS[name])
-    ):
-        raise validation_error(problem)
+    if source_of(name).is_python_class:
+        _reject(class_problem(PROTOCOLS[name]) or traits_problem(PROTOCOLS[name]))
     check_options(system.Options, "system", name, options, more=["bugs"])
     if not isinstance(bugs, list) or not all(isinstance(bug, str) for bug in bugs):
         raise validation_error("`bugs` is a list of names such as [sync-skipped]: see `rashomon list bugs`", "bugs")
@@ -271,8 +280,7 @@ def find_class(registry: Mapping[str, Any], base: type, name: str, *key_path: st
         )
     if missing := getattr(part_class, "__abstractmethods__", None):
         raise validation_error(f"{name!r} can't be used: it does not implement {', '.join(sorted(missing))}", *key_path)
-    if problem := traits_problem(part_class):
-        raise validation_error(problem, *key_path)
+    _reject(traits_problem(part_class), *key_path)
     return part_class
 
 
@@ -306,8 +314,7 @@ def check_options(
 
 def check_client(system: System, workload: Named, is_stated: bool, *key_path: str | int) -> None:
     """Reject an external system if the source of its client shows that it cannot perform the workload's operations."""
-    if problem := system.problem_of_workload(workload.name):
-        raise validation_error(problem, *key_path)
+    _reject(system.problem_of_workload(workload.name), *key_path)
     if (client := system.client_interface) is None:
         return
     own_functions = workload_rules(workload.name).own_functions
@@ -327,10 +334,8 @@ def check_client(system: System, workload: Named, is_stated: bool, *key_path: st
             f"{client.client_name} lacks some methods, so their operations are disabled: {sentence}", *key_path
         ) from error
     for function, count in sorted(called_functions(workload.name, options)):
-        if problem := client.problem_of_call(function, count):
-            raise validation_error(problem, *key_path)
-    if problem := client.problem_of_environment:
-        raise validation_error(problem, *key_path)
+        _reject(client.problem_of_call(function, count), *key_path)
+    _reject(client.problem_of_environment, *key_path)
 
 
 def _required_functions(workload: str) -> list[str]:
@@ -427,13 +432,10 @@ def fault_context(case: RunSpec, system: System) -> RunContext:
 def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *key_path: str | int) -> None:
     """Reject a fault that this cluster does not support, or whose target does not exist in it."""
     traits = fault_traits(choice.fault)
-    if problem := system.problem_of_faults or system.problem_of_fault(case, choice.fault, traits, choice.options):
-        raise validation_error(problem, *key_path)
+    _reject(system.problem_of_faults or system.problem_of_fault(case, choice.fault, traits, choice.options), *key_path)
     fault_class, context = FAULTS[choice.fault], fault_context(case, system)
-    if reason := fault_class(fault_class.Options.model_validate(choice.options)).unsupported_reason(context):
-        raise validation_error(reason, *key_path)
-    if reason := explored_targets_problem(fault_class, context):
-        raise validation_error(reason, *key_path)
+    _reject(fault_class(fault_class.Options.model_validate(choice.options)).unsupported_reason(context), *key_path)
+    _reject(explored_targets_problem(fault_class, context), *key_path)
 
 
 def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_path: str | int) -> None:
@@ -442,9 +444,8 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
         return
     name = short_name(case.system.name)
     if trigger.step:
-        if not (problem := step_problem(case, system, trigger)):
-            return
-    elif trigger.call and (reason := point_problem(case, system, fault_context(case, system))):
+        problem = _step_problem(case, system, trigger)
+    elif trigger.call and (reason := _point_problem(case, system, fault_context(case, system))):
         problem = reason
     elif not system.can_be_watched:
         problem = (
@@ -460,7 +461,7 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
         problem = f"{name} has no leader: remove `of: leader` from the trigger"
     else:
         return
-    raise validation_error(problem, *key_path)
+    _reject(problem, *key_path)
 
 
 def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation, *key_path: str | int) -> None:
@@ -471,10 +472,10 @@ def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation
     if operation.f not in (*functions, *optional, case.workload.options.get("function")):
         kind = f"function of machine {case.machine!r}:" if case.machine else f"function of {case.workload.name}:"
         raise validation_error(unknown_name(kind, operation.f, functions), *key_path, "f")
-    if case.machine and (reason := system.unsupported_reason(MACHINES[case.machine], [operation.f])):
-        raise validation_error(reason, *key_path, "f")
-    if operation.f == TRANSACTION and (problem := _transaction_steps_problem(operation.value)):
-        raise validation_error(problem, *key_path, "value")
+    if case.machine:
+        _reject(system.unsupported_reason(MACHINES[case.machine], [operation.f]), *key_path, "f")
+    if operation.f == TRANSACTION:
+        _reject(_transaction_steps_problem(operation.value), *key_path, "value")
     if operation.at_seconds >= case.duration_seconds:
         sentence = f"an operation starts at {operation.at_seconds:g} s, but the run ends at {case.duration_seconds:g} s"
         raise validation_error(sentence, *key_path, "at_seconds")
@@ -487,3 +488,83 @@ def _transaction_steps_problem(steps: Any) -> str | None:
         if not (isinstance(step, list) and len(step) == 3 and step[0] in _STEPS and isinstance(step[1], str)):
             return f"{show(step)} is not a step of a transaction: write [r, x, null], [w, x, 1] or [append, x, 1]"
     return None
+
+
+def _point_problem(case: RunSpec, system: System, context: RunContext) -> str | None:
+    """Return why the case's trigger with `call` cannot work and what to do, or None if it can."""
+    stream, *others = case.nemesis.point_streams
+    if case.cluster_kind.is_simulated or not case.cluster_kind.has_local_processes:
+        return f"a {case.cluster} cluster has no crash points: use `cluster: local`"
+    if not system.can_be_watched:
+        return "crash points need replicas that Rashomon starts: use a description with `run` or `compose`"
+    if problem := context.why_no_disk_errors():
+        return f"crash points are unavailable, because {problem}"
+    if others:
+        return "only one fault can have a trigger with `call`: list several points under `call`, or use a `mix`"
+    services = context.services
+    for choice in stream.choices:
+        traits = fault_traits(choice.fault)
+        if not (traits.kills_target or traits.target_state == "paused"):
+            return f"a crash point cannot trigger {choice.fault}: use `kill` or `pause`"
+        target = choice.options["target"] if "target" in choice.stated else "all"
+        if target not in ("all", *case.replica_names, *services.others) and not services.resolve(target):
+            return (
+                f"a fault at a crash point hits the replica that has reached it, so `target` cannot be {target}: name a "
+                "replica, a service or `all`, or write `of: leader` in the trigger"
+            )
+    if len({choice.options.get("target") for choice in stream.choices if "target" in choice.stated} - {"all"}) > 1:
+        return "the faults at crash points name different targets: use a separate case for each"
+    for fault in sorted(case.allowed_faults):
+        traits = fault_traits(fault)
+        if traits.loses_data or traits.category == "membership":
+            return f"with {fault}, a crash point could interrupt a replica's first start: use a separate case for each"
+    return None
+
+
+def _step_problem(case: RunSpec, system: System, trigger: Trigger) -> str:
+    """Return why the case cannot use this trigger, which has a `step`, or "" if it can."""
+    if not (case.cluster_kind.runs_on_this_machine and uses_network_namespaces(case.cluster, system)):
+        return "the steps of a request can be watched only in a local cluster with network namespaces: use `at_seconds`"
+    if case.scenario is not None or case.clients.idle:
+        return "a trigger with `step` needs the clients of a workload: remove the trigger"
+    for stream in case.nemesis.streams:
+        if stream.trigger is None or not stream.trigger.step or len(stream.choices) > 1:
+            return "faults with a `step` need the requests for themselves: move other faults and `mix` to another case"
+        fault = stream.choices[0].fault
+        if (step := fault_traits(fault).loses_step) not in (None, stream.trigger.step):
+            return f"{fault} loses a {step}: write `step: {step}`"
+    services = system.services(case.replicas)
+    known = [CLIENT, *case.replica_names, *services.targets, *services.others]
+    for key, end in (("from", trigger.from_), ("to", trigger.to)):
+        if end and end not in known and not services.resolve(end):
+            hint = did_you_mean(end, known) or f"use one of {', '.join(dict.fromkeys(known))}"
+            return f"the trigger's `{key}` names no service or replica ({end!r}): {hint}"
+    return ""
+
+
+def check_point(case: RunSpec, scenario: ScenarioSpec) -> None:
+    """Check the references in a scenario's point. A misspelled name under `never` would make the condition always true."""
+    if scenario.point is None:
+        return
+    for index, event in enumerate(scenario.point.events):
+        _check_point_numbers(scenario, event, "scenario", "point", "events", index)
+        _check_point_replicas(case, event, "scenario", "point", "events", index)
+    for index, forbidden in enumerate(scenario.point.never):
+        _check_point_replicas(case, forbidden, "scenario", "point", "never", index)
+
+
+def _check_point_numbers(scenario: ScenarioSpec, event: RequiredEvent, *key_path: str | int) -> None:
+    operations, faults = ("operation", len(scenario.operations)), ("fault", len(scenario.faults))
+    for key, (noun, count) in {"invoke": operations, "complete": operations, "inject": faults, "heal": faults}.items():
+        if (number := getattr(event, key) or 0) > count:
+            sentence = (
+                f"there is no {noun} {number}: the scenario has {count}, numbered from 1 in order of `at_seconds`"
+            )
+            raise validation_error(sentence, *key_path, key)
+
+
+def _check_point_replicas(case: RunSpec, condition: PointCondition, *key_path: str | int) -> None:
+    names = [*case.replica_names, *dict.fromkeys(case.part_by_replica.values())]
+    for key in ("sender", "receiver", "replica"):
+        if (name := getattr(condition, key)) is not None and name not in names:
+            raise validation_error(unknown_name("replica or part", name, names), *key_path, key)

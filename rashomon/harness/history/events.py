@@ -47,7 +47,7 @@ import os
 import threading
 import time
 from array import array
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -68,6 +68,7 @@ RECOVERED = "recovered"
 """The `f` of the event that all replicas have worked between its `since` and its time."""
 NEMESIS = "nemesis"
 HARNESS = "harness"
+NON_CLIENTS = (NEMESIS, HARNESS)
 RESOURCE = "the resource"
 """The `replica` of a lock holder's write to the harness's own resource. Such a write does not show that the system works."""
 WORK_OVER = "the clients' work is over"
@@ -147,7 +148,7 @@ class HistoryWriter:
                 lines = os.pread(file.fileno(), size - start, start).splitlines()
         except OSError:
             return []
-        return list(map(_parse_by_either, lines[1:] if start else lines))
+        return list(map(_parse_line, lines[1:] if start else lines))
 
     def __len__(self) -> int:
         return self._count
@@ -205,10 +206,6 @@ class SavedHistory(Sequence[Event]):
         """The byte offset of each event in the file."""
         self._cached_events: list[Event] | None = []
         """All events if the history is short enough to keep in memory, or else None."""
-        self._parse: Callable[[bytes], Any] = msgspec.json.decode
-        """The function that parses a line. `msgspec` is three times faster than `json`, but rejects some lines that
-        `json` accepts.
-        """
         self._scanned_bytes = 0
         self._scanned_lines = 0
         self.refresh()
@@ -224,7 +221,7 @@ class SavedHistory(Sequence[Event]):
             for line in lines:
                 if line.strip():
                     try:
-                        event = self._parse_first(line)
+                        event = _parse_event(line)
                     except BadHistory as error:
                         if line.endswith(b"\n"):
                             self.error = f"{self.path}:{self._scanned_lines + 1}: {error}"
@@ -236,25 +233,6 @@ class SavedHistory(Sequence[Event]):
                             self._cached_events = None
                 self._scanned_bytes += len(line)
                 self._scanned_lines += 1
-
-    def _parse_first(self, line: bytes) -> Event:
-        """Parse a line during the initial scan, and switch to the slower parser if the line needs it.
-
-        Raises `BadHistory` if the line is not an event.
-        """
-        try:
-            event = msgspec.json.decode(line)
-        except (msgspec.MsgspecError, UnicodeError, RecursionError):  # msgspec rejects NaN and broken characters
-            try:
-                event = _parse_by_json(line)
-            except ValueError as error:
-                raise BadHistory(f"not JSON ({error}): fix or remove the line") from error
-            except RecursionError as error:
-                raise BadHistory("nested too deeply: fix or remove the line") from error
-            self._parse = _parse_by_json
-        if not isinstance(event, dict):
-            raise BadHistory("not a JSON object: each line must be one event")
-        return event
 
     def __len__(self) -> int:
         return len(self._offsets)
@@ -282,7 +260,7 @@ class SavedHistory(Sequence[Event]):
             return
         with self.path.open("rb") as lines:
             lines.seek(self._offsets[first])
-            yield from map(self._parse, islice(filter(bytes.strip, lines), end - first))
+            yield from map(_parse_line, islice(filter(bytes.strip, lines), end - first))
 
 
 def read_history(path: Path) -> SavedHistory:
@@ -296,15 +274,25 @@ def read_history(path: Path) -> SavedHistory:
     return history
 
 
-def _parse_by_either(line: bytes) -> Any:
+def _parse_event(line: bytes) -> Event:
+    """Parse a line that has not been read before. Raises `BadHistory` if it is not an event."""
+    try:
+        event = _parse_line(line)
+    except ValueError as error:
+        raise BadHistory(f"not JSON ({error}): fix or remove the line") from error
+    except RecursionError as error:
+        raise BadHistory("nested too deeply: fix or remove the line") from error
+    if not isinstance(event, dict):
+        raise BadHistory("not a JSON object: each line must be one event")
+    return event
+
+
+def _parse_line(line: bytes) -> Any:
+    """Parse a line of JSON. `msgspec` is three times faster than `json`, but rejects NaN and broken characters."""
     try:
         return msgspec.json.decode(line)
-    except (msgspec.MsgspecError, UnicodeError):
-        return _parse_by_json(line)
-
-
-def _parse_by_json(line: bytes) -> Any:
-    return json.loads(line.decode(errors="replace"))
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        return json.loads(line.decode(errors="replace"))
 
 
 def last_time(events: Iterable[Event]) -> int:

@@ -25,7 +25,7 @@ from typing import Any, Literal, TypeVar
 
 from msgspec import Struct, structs
 
-from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, BadHistory, Event
+from rashomon.harness.history.events import FINAL_READS, HARNESS, NON_CLIENTS, BadHistory, Event
 from rashomon.harness.history.functions import TAKES_VALUE
 from rashomon.harness.history.message_counts import MESSAGES
 from rashomon.harness.history.values import canonical, is_boolean_or_null
@@ -179,7 +179,7 @@ def pair_events(  # noqa: C901 (a hot loop, which avoids function calls for each
     has_invocations = needs_invocations
     for position, event in enumerate(events):
         process = event.get("process")
-        if process in (NEMESIS, HARNESS):
+        if process in NON_CLIENTS:
             are_final = are_final or (process == HARNESS and event.get("value") == FINAL_READS)
             counts_messages = counts_messages or (process == HARNESS and event.get("f") == MESSAGES)
             continue
@@ -483,9 +483,7 @@ def count_operations(events: Iterable[Event]) -> OperationCounts:
     `info`.
     """
     counts = Counter(
-        (str(event.get("f")), str(event.get("type")))
-        for event in events
-        if event.get("process") not in (NEMESIS, HARNESS)
+        (str(event.get("f")), str(event.get("type"))) for event in events if event.get("process") not in NON_CLIENTS
     )
     by_function = {}
     for f in sorted({f for f, _ in counts}):

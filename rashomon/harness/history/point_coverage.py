@@ -32,12 +32,7 @@ class PointCoverage:
         return next((cls(**event[_FIELD]) for event in history if _FIELD in event), cls())
 
     def __add__(self, other: PointCoverage) -> PointCoverage:
-        return PointCoverage(
-            sorted({*self.seen, *other.seen}),
-            sorted({*self.tried, *other.tried}),
-            sorted({*self.tried_in_recovery, *other.tried_in_recovery}),
-            unselected=sorted({*self.unselected, *other.unselected}),
-        )
+        return PointCoverage(**{name: sorted({*own, *getattr(other, name)}) for name, own in vars(self).items()})
 
     @property
     def reached(self) -> list[str]:

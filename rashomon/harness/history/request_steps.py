@@ -93,13 +93,14 @@ def find_steps(history: Iterable[Event]) -> tuple[list[Exchange], list[TriedStep
     steps = list[TriedStep]()
     fault_times: list[int] = []
     for event in history:
-        if event.get("process") == NEMESIS and (event.get("type"), event.get("f")) == ("invoke", "inject"):
+        process, f = event.get("process"), event.get("f")
+        if process == NEMESIS and f == "inject" and event.get("type") == "invoke":
             fault_times = [event["time"]]
-        elif event.get("process") == NEMESIS and "applied" in event:
+        elif process == NEMESIS and "applied" in event:
             fault_times.append(event["applied"])
-        elif event.get("process") == HARNESS and event.get("f") == _WATCHED:
+        elif process == HARNESS and f == _WATCHED:
             exchanges = [Exchange(*fields) for fields in event["exchanges"]]
-        elif event.get("process") == HARNESS and event.get("f") == _STEP:
+        elif process == HARNESS and f == _STEP:
             fields = {name: event[name] for name in _STEP_FIELDS if name in event}
             steps.append(
                 TriedStep(description=event["value"], ended=event["time"], fault_times=tuple(fault_times), **fields)

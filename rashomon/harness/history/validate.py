@@ -8,7 +8,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
@@ -22,17 +22,20 @@ _MAX_SENTENCES = 20
 def validate(events: Iterable[Event]) -> list[str]:
     """Return a message for each of the first 20 ways in which the history is malformed, followed by a count of any others."""
     validator = _Validator()
-    for position, event in enumerate(events):
-        validator.add(position, event)
-    problems = validator.problems
+    problems = [
+        f"event {event.get('index')!r}: {problem}"
+        for position, event in enumerate(events)
+        for problem in validator.add(position, event)
+    ]
     if len(problems) > _MAX_SENTENCES:
         return [*problems[:_MAX_SENTENCES], f"and {len(problems) - _MAX_SENTENCES} more problems like these"]
     return problems
 
 
 class _Validator:
+    """Each method takes the next event, and yields its problems."""
+
     def __init__(self) -> None:
-        self.problems: list[str] = []
         self._time = 0
         self._pending: dict[int, Event] = {}
         """The invocation event of each process's pending operation."""
@@ -41,81 +44,68 @@ class _Validator:
         self._nemesis: dict[tuple[str, Any], str] = {}
         """The state (`begun` or `completed`) of each nemesis action, keyed by `inject` or `heal` and the fault's number."""
 
-    def add(self, position: int, event: Event) -> None:
-        self._check_stamps(position, event)
-        kind, process = event.get("type"), event.get("process")
-        if kind not in _TYPES:
-            self._add_problem(event, f"its type is {kind!r}, not one of {', '.join(_TYPES)}")
-        elif process == HARNESS:
-            return
-        elif process == NEMESIS:
-            self._add_nemesis_event(event)
-        elif type(process) is not int:
-            self._add_problem(event, f"its process is {process!r}, neither a number nor {NEMESIS!r} nor {HARNESS!r}")
-        elif not isinstance(event.get("f"), str):
-            self._add_problem(event, f"its `f` field is {event.get('f')!r}, not the name of a function")
-        elif kind == "invoke":
-            self._add_invocation(process, event)
-        else:
-            self._add_completion(process, event)
-
-    def _add_problem(self, event: Event, sentence: str) -> None:
-        self.problems.append(f"event {event.get('index')!r}: {sentence}")
-
-    def _check_stamps(self, position: int, event: Event) -> None:
+    def add(self, position: int, event: Event) -> Iterator[str]:
         index, time = event.get("index"), event.get("time")
         if index != position or isinstance(index, bool):
-            self._add_problem(
-                event, f"the event is at position {position} in the file: events are missing, repeated or out of order"
-            )
+            yield f"the event is at position {position} in the file: events are missing, repeated or out of order"
         if type(time) is not int or time < 0:
-            self._add_problem(event, f"its time is {time!r}, not a number of nanoseconds")
+            yield f"its time is {time!r}, not a number of nanoseconds"
         elif time < self._time:
-            self._add_problem(event, f"time goes backward, from {self._time} to {time} ns")
+            yield f"time goes backward, from {self._time} to {time} ns"
         else:
             self._time = time
 
-    def _add_invocation(self, process: int, event: Event) -> None:
+        kind, process = event.get("type"), event.get("process")
+        if kind not in _TYPES:
+            yield f"its type is {kind!r}, not one of {', '.join(_TYPES)}"
+        elif process == HARNESS:
+            return
+        elif process == NEMESIS:
+            yield from self._add_nemesis_event(event)
+        elif type(process) is not int:
+            yield f"its process is {process!r}, neither a number nor {NEMESIS!r} nor {HARNESS!r}"
+        elif not isinstance(event.get("f"), str):
+            yield f"its `f` field is {event.get('f')!r}, not the name of a function"
+        elif kind == "invoke":
+            yield from self._add_invocation(process, event)
+        else:
+            yield from self._add_completion(process, event)
+
+    def _add_invocation(self, process: int, event: Event) -> Iterator[str]:
         if process in self._retired:
-            self._add_problem(
-                event,
-                f"process {process} continues although the outcome of its operation {self._retired[process]!r} is unknown",
-            )
+            yield f"process {process} continues although the outcome of its operation {self._retired[process]!r} is unknown"
         if process in self._pending:
             first = self._pending[process].get("index")
-            self._add_problem(event, f"process {process} begins an operation while its operation {first!r} is pending")
+            yield f"process {process} begins an operation while its operation {first!r} is pending"
         self._pending[process] = event
 
-    def _add_completion(self, process: int, event: Event) -> None:
+    def _add_completion(self, process: int, event: Event) -> Iterator[str]:
         invocation = self._pending.pop(process, None)
         if invocation is None:
-            self._add_problem(event, f"process {process} completes an operation that it didn't begin")
+            yield f"process {process} completes an operation that it didn't begin"
             return
         if any(not _is_same(invocation.get(name), event.get(name)) for name in _SAME_FIELDS):
             completed = " ".join(repr(event.get(name)) for name in _SAME_FIELDS)
-            self._add_problem(event, f"process {process} completes a different operation ({completed}) than it began")
+            yield f"process {process} completes a different operation ({completed}) than it began"
         if event["type"] == "info":
             self._retired[process] = invocation.get("index")
 
-    def _add_nemesis_event(self, event: Event) -> None:
+    def _add_nemesis_event(self, event: Event) -> Iterator[str]:
         f, number = event.get("f"), event.get("number")
         if f not in ("inject", "heal") or type(number) is not int:
-            sentence = (
-                f"the nemesis event has `f` {f!r} and `number` {number!r}: expected inject or heal, and an integer"
-            )
-            self._add_problem(event, sentence)
+            yield f"the nemesis event has `f` {f!r} and `number` {number!r}: expected inject or heal, and an integer"
             return
         state = self._nemesis.get((f, number))
         if event["type"] == "invoke":
             if state is not None:
-                self._add_problem(event, f"the nemesis begins to {f} fault {number} twice")
+                yield f"the nemesis begins to {f} fault {number} twice"
             if f == "heal" and ("inject", number) not in self._nemesis:
-                self._add_problem(event, f"the nemesis heals fault {number}, which it didn't inject")
+                yield f"the nemesis heals fault {number}, which it didn't inject"
             self._nemesis[f, number] = "begun"
         else:
             if state != "begun":
                 how = "twice" if state == "completed" else "without having begun"
-                self._add_problem(event, f"the nemesis completes `{f}` of fault {number} {how}")
+                yield f"the nemesis completes `{f}` of fault {number} {how}"
             self._nemesis[f, number] = "completed"
 
 

@@ -183,11 +183,13 @@ class CachedInvariants(Invariants):
     def _check_grant(self, server: str, cache: str, term: Term, modes: Mapping[str, str], kind: str) -> None:
         unknown = [replica for replica in self.replicas if replica != server and replica not in term.sessions]
         if unknown:
-            sentence = (
+            self.violated(
+                ALL_CACHES_KNOWN,
                 f"{server} served {cache} before it knew which items {unknown[0]} holds.\n"
-                f"{unknown[0]} had neither reported its items nor been evicted."
+                f"{unknown[0]} had neither reported its items nor been evicted.",
+                server,
+                unknown[0],
             )
-            self.violated(ALL_CACHES_KNOWN, sentence, server, unknown[0])
         if self.options.cache == "none":
             return
         for other, holds in term.holds.items():
@@ -204,11 +206,12 @@ class CachedInvariants(Invariants):
         written = {key: value for f, key, value in request.operation["value"] if f != "r"}
         for key, value in written.items() if outcome.type == "ok" else ():
             if (key, _last_element(value)) not in self.committed and not self._is_logged(replica, key, value):
-                sentence = (
+                self.violated(
+                    STORED,
                     f"{replica} acknowledged a commit before it was durable.\n"
-                    f"Too few replicas had {request.client}'s write of {describe(value)} to {key} on disk."
+                    f"Too few replicas had {request.client}'s write of {describe(value)} to {key} on disk.",
+                    replica,
                 )
-                self.violated(STORED, sentence, replica)
 
     def _is_logged(self, cache: str, key: str, value: Any) -> bool:
         copies = self.groups[f"log of {cache}"]

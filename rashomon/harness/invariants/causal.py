@@ -43,19 +43,21 @@ class CausalInvariants(Invariants):
         self.on_start(replica, records)
         for writer, number in vector.items():
             if (now := self.vectors[replica][writer]) < number:
-                sentence = (
+                self.violated(
+                    NEVER_LESS,
                     f"{replica} lost updates when it compacted its journal.\n"
-                    f"It had {number} updates from {writer} before the compaction, and {now} afterward."
+                    f"It had {number} updates from {writer} before the compaction, and {now} afterward.",
+                    replica,
                 )
-                self.violated(NEVER_LESS, sentence, replica)
                 return
         for key, (version, effect) in held.items():
             if self.held[replica].get(key, (NO_BALLOT,))[0] < version:
-                sentence = (
+                self.violated(
+                    NEVER_LESS,
                     f"{replica} lost a write when it compacted its journal.\n"
-                    f"The new journal lacks {describe_version(version)} of {key}: {describe(effect, 'effect')}."
+                    f"The new journal lacks {describe_version(version)} of {key}: {describe(effect, 'effect')}.",
+                    replica,
                 )
-                self.violated(NEVER_LESS, sentence, replica)
                 return
 
     def on_record(self, replica: str, record: Record) -> None:
@@ -76,25 +78,28 @@ class CausalInvariants(Invariants):
             self.violated(ONE_UPDATE, sentence, *dict.fromkeys((first, replica)))
         missing = [other for other in self.replicas if other != writer and causes[other] > vector[other]]
         if missing or number != vector[writer] + 1:
-            sentence = (
+            self.violated(
+                CAUSES_FIRST,
                 f"{replica} installed an update out of causal order.\n"
-                f"Update {number} of {writer} depends on {causes}.\n{replica} had the version vector {vector}."
+                f"Update {number} of {writer} depends on {causes}.\n{replica} had the version vector {vector}.",
+                replica,
             )
-            self.violated(CAUSES_FIRST, sentence, replica)
         elif record["request"] is not None:
             if any(causes[other] < vector[other] for other in self.replicas):
-                sentence = (
+                self.violated(
+                    ALL_CAUSES,
                     f"{replica} created an update with incomplete dependencies.\n"
-                    f"Update {number} depends on {causes}.\n{replica} had the version vector {vector}."
+                    f"Update {number} depends on {causes}.\n{replica} had the version vector {vector}.",
+                    replica,
                 )
-                self.violated(ALL_CAUSES, sentence, replica)
             if version <= newest:
-                sentence = (
+                self.violated(
+                    NEWER,
                     f"{replica} wrote {key} without increasing its version.\n"
                     f"It already had {describe_version(newest)}, "
-                    f"and gave the new write {describe_version(version)}."
+                    f"and gave the new write {describe_version(version)}.",
+                    replica,
                 )
-                self.violated(NEWER, sentence, replica)
         vector[writer] = max(number, vector[writer])
         if version > newest:
             held[key] = (version, effect)
@@ -105,9 +110,10 @@ class CausalInvariants(Invariants):
         version, effect = self.held[replica].get(request.operation["key"], (NO_BALLOT, None))
         value = None if effect is None else effect[1]
         if outcome.result != value:
-            sentence = (
+            self.violated(
+                HIGHEST,
                 f"{replica} did not return its newest version of {request.operation['key']} to a read.\n"
                 f"Its newest version was {describe_version(version)}, with the value {describe(value)}.\n"
-                f"It returned {describe(outcome.result)}."
+                f"It returned {describe(outcome.result)}.",
+                replica,
             )
-            self.violated(HIGHEST, sentence, replica)

@@ -46,12 +46,13 @@ class Executions:
         requests = len(self._requests.get(text, ()))
         if 0 < requests < times:
             sent = "one request" if requests == 1 else f"{requests} requests"
-            sentence = (
+            self._violated(
+                ONCE,
                 f"{replica} executed a request more than once.\n"
                 f"Clients sent {sent} with the operation {describe_value(operation)}.\n"
-                f"{replica} executed this operation {times} times."
+                f"{replica} executed this operation {times} times.",
+                replica,
             )
-            self._violated(ONCE, sentence, replica)
 
 
 class _MachineWatcher:

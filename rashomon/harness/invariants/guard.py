@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import traceback
-from collections.abc import Collection, Iterator, Sequence, Set
+from collections.abc import Collection, Iterator, Set
 from contextlib import contextmanager
 from copy import deepcopy
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from rashomon.harness.invariants.declaration import InvariantsBug
 from rashomon.harness.invariants.invariants import Invariants, InvariantsContext
-from rashomon.node.protocol import Message, Outcome, Record, Request
+from rashomon.node.protocol import Message, Outcome, Request
 
 
 class GuardedInvariants(Invariants):
@@ -26,20 +27,10 @@ class GuardedInvariants(Invariants):
         super().__init__(context)
         self.bug: InvariantsBug | None = None
         self._declared = declared
+        for method in ("on_start", "on_record", "on_compact", "on_message", "on_wipe"):  # these need no copies
+            setattr(self, method, partial(self._forward, method))
         with self._catch_bug("setup"):
             self._guarded = declared(replace(context, on_violation=self._on_violation))
-
-    def on_start(self, replica: str, records: Sequence[Record]) -> None:
-        self._forward("on_start", replica, records)
-
-    def on_record(self, replica: str, record: Record) -> None:
-        self._forward("on_record", replica, record)
-
-    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
-        self._forward("on_compact", replica, records)
-
-    def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
-        self._forward("on_message", replica, peer, kind, message)
 
     def on_receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
         self._forward("on_receive", replica, sender, deepcopy(message), sent_at)
@@ -49,9 +40,6 @@ class GuardedInvariants(Invariants):
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         self._forward("on_reply", replica, deepcopy(request), deepcopy(outcome), position)
-
-    def on_wipe(self, replica: str) -> None:
-        self._forward("on_wipe", replica)
 
     def executed(self) -> Collection[tuple[str, int]]:
         if self.bug is None:

@@ -194,12 +194,13 @@ class InvariantMonitor:
             return
         result, first = self._results.setdefault((request.client, request.sequence), (outcome.result, replica))
         if result != outcome.result and copy(result) != copy(outcome.result):
-            sentence = (
+            self._add_violation(
+                ONE_RESULT,
                 f"Request {request.sequence} of {request.client} got a different result when it was retried.\n"
                 f"{first} first returned {describe_value(result)}.\n"
-                f"{replica} later returned {describe_value(outcome.result)}."
+                f"{replica} later returned {describe_value(outcome.result)}.",
+                *dict.fromkeys((first, replica)),
             )
-            self._add_violation(ONE_RESULT, sentence, *dict.fromkeys((first, replica)))
 
     # ---- rejected requests
 
@@ -225,11 +226,12 @@ class InvariantMonitor:
         self._time_ns, executed = time_ns, self.invariants.executed()
         for request, (replica, reason) in self._rejected.items():
             if request in executed and request not in self._undecided and not self._pending_attempts[request]:
-                sentence = (
+                self._add_violation(
+                    REJECTED,
                     "A request was executed although the client was told that it had failed.\n"
-                    f"{replica} rejected request {request[1]} of {request[0]} with this error: {reason}."
+                    f"{replica} rejected request {request[1]} of {request[0]} with this error: {reason}.",
+                    replica,
                 )
-                self._add_violation(REJECTED, sentence, replica)
                 return
 
     # ---- restarts

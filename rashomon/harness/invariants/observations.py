@@ -182,12 +182,15 @@ class InvariantChecker:
                     if known >= 0
                     else "knew no request of this client"
                 )
-                sentence = (
+                self.add_violation(
+                    report.invariant,
                     f"{replica} became the leader although it lacked an acknowledged request.\n"
                     f"{acknowledged_by} had acknowledged request {sequence} of {client}.\n"
-                    f"{replica} took over with {report.token}, and {last}."
+                    f"{replica} took over with {report.token}, and {last}.",
+                    time_ns,
+                    acknowledged_by,
+                    replica,
                 )
-                self.add_violation(report.invariant, sentence, time_ns, acknowledged_by, replica)
                 return
 
     # ---- the failure detector, on which some invariants rely

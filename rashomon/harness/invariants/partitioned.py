@@ -150,12 +150,13 @@ class PartitionedInvariants(Invariants):
         elif kind == "finish":
             transaction, commit = message["value"]["transaction"], message["value"]["commit"]
             if self.decisions.get(transaction) != commit:
-                sentence = (
+                self.violated(
+                    DECIDED_FIRST,
                     f"{replica} announced a decision that was not in the log of the transaction's home group.\n"
                     f"It announced that transaction {transaction} was {_decision(commit)}.\n"
-                    f"The home group's log had {self._decided(transaction)}."
+                    f"The home group's log had {self._decided(transaction)}.",
+                    replica,
                 )
-                self.violated(DECIDED_FIRST, sentence, replica)
 
     # ---- entries of the groups' logs
 
@@ -178,23 +179,23 @@ class PartitionedInvariants(Invariants):
             case "finish":
                 transaction, commit = value["transaction"], value["commit"]
                 if self.decisions.get(transaction) != commit:
-                    sentence = (
+                    self.violated(
+                        ONE_DECISION,
                         f"{group} and the home group disagreed about the outcome of a transaction.\n"
                         f"{group} treated transaction {transaction} as {_decision(commit)}.\n"
-                        f"The home group's log had {self._decided(transaction)}."
+                        f"The home group's log had {self._decided(transaction)}.",
                     )
-                    self.violated(ONE_DECISION, sentence)
                 self.locks[group].pop(transaction, None)
             case "give" if status == "given" and is_new:
                 self._give(group, value["shares"])
             case "take" if is_new:
                 for share in value["shares"]:
                     if self.owners[share] is not None:
-                        sentence = (
+                        self.violated(
+                            ONE_GROUP,
                             f"{group} took over keys that still belonged to {self.owners[share]}.\n"
-                            f"The keys are in hash bucket (share) {share}."
+                            f"The keys are in hash bucket (share) {share}.",
                         )
-                        self.violated(ONE_GROUP, sentence)
                     self.owners[share] = group
 
     def _lock(self, group: str, transaction: str, steps: Sequence[Any]) -> None:
@@ -207,34 +208,34 @@ class PartitionedInvariants(Invariants):
         """Check that the group owns the keys of these steps, and that no other transaction holds a conflicting lock."""
         for f, key, _ in steps:
             if (owner := self.owners[share_of(key)]) != group:
-                sentence = (
+                self.violated(
+                    ONE_GROUP,
                     f"{group} served a key that it does not own.\n"
-                    f"It let {name} use {key}, which belongs to {owner or 'no group'}."
+                    f"It let {name} use {key}, which belongs to {owner or 'no group'}.",
                 )
-                self.violated(ONE_GROUP, sentence)
             for other, (keys, writes) in self.locks[group].items():
                 if key in writes or (f != "r" and key in keys):
-                    sentence = (
+                    self.violated(
+                        LOCKS_KEPT,
                         f"{group} ignored the lock of a prepared transaction.\n"
-                        f"It let {name} use {key} while transaction {other} had a lock on it."
+                        f"It let {name} use {key} while transaction {other} had a lock on it.",
                     )
-                    self.violated(LOCKS_KEPT, sentence)
 
     def _decide(self, group: str, transaction: str, commit: bool, outcome: Any) -> None:
         first = self.decisions.setdefault(transaction, commit)
         if first != commit:
-            sentence = (
+            self.violated(
+                ONE_DECISION,
                 f"{group} changed its decision about a transaction.\n"
-                f"Transaction {transaction} was first {_decision(first)} and then {_decision(commit)}."
+                f"Transaction {transaction} was first {_decision(first)} and then {_decision(commit)}.",
             )
-            self.violated(ONE_DECISION, sentence)
         missing = self.parts[transaction] - self.yes_votes[transaction]
         if commit and missing:
-            sentence = (
+            self.violated(
+                ALL_YES,
                 f"{group} committed a transaction without a yes vote from every participant.\n"
-                f"{min(missing)} had not voted yes on transaction {transaction}."
+                f"{min(missing)} had not voted yes on transaction {transaction}.",
             )
-            self.violated(ALL_YES, sentence)
         self.locks[group].pop(transaction, None)
         if commit:
             client, _, rest = transaction.rpartition("/")
@@ -243,11 +244,11 @@ class PartitionedInvariants(Invariants):
     def _give(self, group: str, shares: Sequence[int]) -> None:
         for transaction, (keys, _) in self.locks[group].items():
             if moving := [key for key in keys if share_of(key) in shares]:
-                sentence = (
+                self.violated(
+                    LOCKS_KEPT,
                     f"{group} moved a locked key to another group.\n"
-                    f"Transaction {transaction} still had a lock on {min(moving)}."
+                    f"Transaction {transaction} still had a lock on {min(moving)}.",
                 )
-                self.violated(LOCKS_KEPT, sentence)
         for share in shares:
             self.owners[share] = None
 

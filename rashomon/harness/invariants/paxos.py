@@ -39,12 +39,13 @@ class PaxosInvariants(Invariants):
                 kept[record["key"]] = max(kept.get(record["key"], NO_BALLOT), as_ballot(record["n"]))
         for key, promised in self.promised.items():
             if key not in self.chosen and kept.get(key, NO_BALLOT) < promised.get(replica, NO_BALLOT):
-                sentence = (
+                self.violated(
+                    NEVER_BACK,
                     f"{replica} forgot a promise for {key} when it compacted its journal.\n"
                     f"Its promise went back from {describe_number(promised[replica])} "
-                    f"to {describe_number(kept.get(key, NO_BALLOT))}."
+                    f"to {describe_number(kept.get(key, NO_BALLOT))}.",
+                    replica,
                 )
-                self.violated(NEVER_BACK, sentence, replica)
                 return
 
     def on_record(self, replica: str, record: Record) -> None:
@@ -55,11 +56,12 @@ class PaxosInvariants(Invariants):
             key, number = record["key"], as_ballot(record["n"])
             promised = self.promised.setdefault(key, {})
             if number < promised.get(replica, NO_BALLOT):
-                sentence = (
+                self.violated(
+                    NEVER_BACK,
                     f"{replica} broke its promise for {key} by taking part in a lower-numbered proposal.\n"
-                    f"It went back from {describe_number(promised[replica])} to {describe_number(number)}."
+                    f"It went back from {describe_number(promised[replica])} to {describe_number(number)}.",
+                    replica,
                 )
-                self.violated(NEVER_BACK, sentence, replica)
             self._store(replica, record)
 
     def _store(self, replica: str, record: Record) -> None:
@@ -92,32 +94,36 @@ class PaxosInvariants(Invariants):
         elif kind == "accept-ok":
             vote = self.votes.get(key, {}).get(number)
             if vote is None or replica not in vote.voters:
-                sentence = (
+                self.violated(
+                    ON_DISK,
                     f"{replica} acknowledged a proposal that was not on its disk.\n"
-                    f"It reported that it had accepted {describe_number(number)} for {key}."
+                    f"It reported that it had accepted {describe_number(number)} for {key}.",
+                    replica,
                 )
-                self.violated(ON_DISK, sentence, replica)
         elif self.promised.get(key, {}).get(replica, NO_BALLOT) < number:
-            sentence = (
-                f"{replica} sent a promise that was not on its disk.\nIt promised {describe_number(number)} for {key}."
+            self.violated(
+                ON_DISK,
+                f"{replica} sent a promise that was not on its disk.\nIt promised {describe_number(number)} for {key}.",
+                replica,
             )
-            self.violated(ON_DISK, sentence, replica)
         elif (reported := as_ballot(message["n_a"])) != (accepted := self.accepted.get((key, replica), NO_BALLOT)):
-            sentence = (
+            self.violated(
+                ON_DISK,
                 f"{replica} misreported the last proposal that it had accepted for {key}.\n"
-                f"It reported {describe_number(reported)}, but had {describe_number(accepted)} on disk."
+                f"It reported {describe_number(reported)}, but had {describe_number(accepted)} on disk.",
+                replica,
             )
-            self.violated(ON_DISK, sentence, replica)
 
     def _check_proposal(self, replica: str, key: str, number: Ballot, value: Any) -> None:
         votes, promised = self.votes.get(key, {}), self.promised.get(key, {})
         promisers = [voter for voter, promise in promised.items() if promise >= number]
         if len(promisers) < self.majority:
-            sentence = (
+            self.violated(
+                SAFE,
                 f"{replica} proposed a value for {key} without promises from a majority.\n"
-                f"Replicas that had promised {describe_number(number)}: {', '.join(promisers) or 'none'}."
+                f"Replicas that had promised {describe_number(number)}: {', '.join(promisers) or 'none'}.",
+                replica,
             )
-            self.violated(SAFE, sentence, replica)
         elif self.chosen.get(key) != value:
             rival = find_conflicting_ballot(votes, number, value, promised, self.majority)
             if rival is not None:
@@ -131,11 +137,12 @@ class PaxosInvariants(Invariants):
 
     def _check_chosen(self, replica: str, key: str, value: Any) -> None:
         if key not in self.chosen:
-            sentence = (
+            self.violated(
+                ONE_VALUE,
                 f"{replica} treated a value for {key} as chosen before a majority had accepted it.\n"
-                f"No majority had accepted {describe(value, 'request')} under a single proposal number."
+                f"No majority had accepted {describe(value, 'request')} under a single proposal number.",
+                replica,
             )
-            self.violated(ONE_VALUE, sentence, replica)
         elif self.chosen[key] != value:
             self._report_conflict(key, "A majority", self.chosen[key], replica, value)
 

@@ -43,11 +43,12 @@ class PrimaryBackupInvariants(Invariants):
         if self.positions[replica] == before:  # otherwise the replica has installed a state transfer from a peer
             lost = next((client for client in known if self.clients[replica].get(client, -1) < known[client]), None)
             if lost is not None:
-                sentence = (
+                self.violated(
+                    SNAPSHOT,
                     f"{replica} forgot a client's request when it compacted its journal.\n"
-                    f"It had request {known[lost]} of {lost} on disk, which the new journal lacks."
+                    f"It had request {known[lost]} of {lost} on disk, which the new journal lacks.",
+                    replica,
                 )
-                self.violated(SNAPSHOT, sentence, replica)
 
     def on_record(self, replica: str, record: Record) -> None:
         if record["type"] == "entry":
@@ -76,11 +77,13 @@ class PrimaryBackupInvariants(Invariants):
             return
         for member in self.members[replica]:
             if self.clients[member].get(request.client, -1) < request.sequence:
-                sentence = (
+                self.violated(
+                    ON_ALL_DISKS,
                     f"{replica} acknowledged a request before all members had it on disk.\n"
-                    f"{member} did not have request {request.sequence} of {request.client}."
+                    f"{member} did not have request {request.sequence} of {request.client}.",
+                    replica,
+                    member,
                 )
-                self.violated(ON_ALL_DISKS, sentence, replica, member)
                 return
 
     def on_request(self, replica: str, request: Request) -> None:
@@ -102,9 +105,11 @@ class PrimaryBackupInvariants(Invariants):
             return
         for member in self.members[replica]:
             if self._last_updates[member].get(position[:2], -1) < position[2]:
-                sentence = (
+                self.violated(
+                    ON_ALL_DISKS,
                     f"{replica} served a read from an update that not all members had on disk.\n"
-                    f"The read of {request.client} saw the state after update {position[2]}, which {member} did not have."
+                    f"The read of {request.client} saw the state after update {position[2]}, which {member} did not have.",
+                    replica,
+                    member,
                 )
-                self.violated(ON_ALL_DISKS, sentence, replica, member)
                 return

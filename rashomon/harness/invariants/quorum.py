@@ -56,11 +56,12 @@ class QuorumInvariants(Invariants):
         for key, version in before.items():
             after = self.copies[key].get(replica, NO_BALLOT)
             if after < version:
-                sentence = (
+                self.violated(
+                    NEVER_OLDER,
                     f"{replica} lost a write to {key} when it compacted its journal.\n"
-                    f"Its copy went back from {describe_version(version)} to {describe_version(after)}."
+                    f"Its copy went back from {describe_version(version)} to {describe_version(after)}.",
+                    replica,
                 )
-                self.violated(NEVER_OLDER, sentence, replica)
                 return
 
     def on_record(self, replica: str, record: Record) -> None:
@@ -74,12 +75,13 @@ class QuorumInvariants(Invariants):
             self.values[key, version] = effect
             self.versions.setdefault((key, as_json(effect and effect[1])), []).append(version)
         elif (first := self.values[key, version]) != effect:
-            sentence = (
+            self.violated(
+                ONE_VALUE,
                 f"{replica} stored a second value under {describe_version(version)} of {key}.\n"
                 f"The version was first stored as {describe(first, 'effect')}.\n"
-                f"{replica} stored it as {describe(effect, 'effect')}."
+                f"{replica} stored it as {describe(effect, 'effect')}.",
+                replica,
             )
-            self.violated(ONE_VALUE, sentence, replica)
         copies = self.copies.setdefault(key, {})
         copies[replica] = max(version, copies.get(replica, NO_BALLOT))
 
@@ -106,21 +108,23 @@ class QuorumInvariants(Invariants):
         if not stored or (not is_read and stored == [NO_BALLOT]):
             version = max(candidates, default=NO_BALLOT)
             copy_count = sum(copy >= version for copy in copies) if version != NO_BALLOT else 0
-            sentence = (
+            self.violated(
+                STORED,
                 f"{replica} replied to a client before a write quorum had the value on disk.\n"
                 f"It completed {operation} with {describe_version(version)}.\n"
-                f"That version was on {copy_count} of the disks, but a write quorum is {self.write_quorum}."
+                f"That version was on {copy_count} of the disks, but a write quorum is {self.write_quorum}.",
+                replica,
             )
-            self.violated(STORED, sentence, replica)
             return
         version = max(stored)
         if is_read and version < floor:
-            sentence = (
+            self.violated(
+                NEWEST,
                 f"{replica} served a stale read.\n"
                 f"An operation with {describe_version(floor)} had completed before the read arrived.\n"
-                f"{replica} completed {operation} with {describe_version(version)}."
+                f"{replica} completed {operation} with {describe_version(version)}.",
+                replica,
             )
-            self.violated(NEWEST, sentence, replica)
         self.finished[key] = max(version, self.finished.get(key, NO_BALLOT))
 
 

@@ -114,18 +114,20 @@ class RaftInvariants(LogInvariants):
             self.on_record(replica, record)
         if after.term < before.term or (after.term == before.term and before.voted not in (None, after.voted)):
             invariant = TERM if after.term < before.term else ONE_VOTE
-            sentence = (
+            self.violated(
+                invariant,
                 f"{replica} forgot its term or its vote when it compacted its journal.\n"
-                f"It had term {before.term} and a vote for {before.voted or 'nobody'} on disk, which the new journal lacks."
+                f"It had term {before.term} and a vote for {before.voted or 'nobody'} on disk, which the new journal lacks.",
+                replica,
             )
-            self.violated(invariant, sentence, replica)
         index = before.log.last_index
         if after.log.last_index < index and before.log.last_term == after.log.last_term:
-            sentence = (
+            self.violated(
+                ON_DISK,
                 f"{replica} lost log entries when it compacted its journal.\n"
-                f"It had entry {index} on disk, but the new journal ends at entry {after.log.last_index}."
+                f"It had entry {index} on disk, but the new journal ends at entry {after.log.last_index}.",
+                replica,
             )
-            self.violated(ON_DISK, sentence, replica)
 
     def on_record(self, replica: str, record: Record) -> None:
         journal = self.journals[replica]
@@ -149,19 +151,21 @@ class RaftInvariants(LogInvariants):
             case "disk":
                 journal.use_disk(record["number"])
                 if journal.owner in self.lost_disks:
-                    sentence = (
+                    self.violated(
+                        NEW_REPLICA,
                         f"{replica} returned under its old identity after it had lost its disk.\n"
-                        f"It reused the lost disk's ID, {journal.disk}, for the new disk."
+                        f"It reused the lost disk's ID, {journal.disk}, for the new disk.",
+                        replica,
                     )
-                    self.violated(NEW_REPLICA, sentence, replica)
 
     def _on_entries(self, replica: str, journal: JournalState, first: int, entries: Sequence[Entry]) -> None:
         log = journal.log
         if first <= log.last_removed or first > log.last_index + 1:
-            sentence = (
-                f"{replica} left a gap in its log.\nIt wrote entry {first} when its log ended at {log.last_index}."
+            self.violated(
+                ON_DISK,
+                f"{replica} left a gap in its log.\nIt wrote entry {first} when its log ended at {log.last_index}.",
+                replica,
             )
-            self.violated(ON_DISK, sentence, replica)
             return
         if first < len(self.committed) and log.last_index >= first:
             committed = self.committed[first]
@@ -177,18 +181,22 @@ class RaftInvariants(LogInvariants):
                 if isinstance(entry[1], dict):
                     self._check_change(replica, journal, index, entry)
             elif known[0] != entry:
-                sentence = (
+                self.violated(
+                    ONE_ENTRY,
                     f"{known[2]} and {replica} had different entries with the same index and term.\n"
-                    f"{known[2]} had {describe(known[0], 'entry')} at index {index}.\n{replica} had {describe(entry, 'entry')}."
+                    f"{known[2]} had {describe(known[0], 'entry')} at index {index}.\n{replica} had {describe(entry, 'entry')}.",
+                    known[2],
+                    replica,
                 )
-                self.violated(ONE_ENTRY, sentence, known[2], replica)
             elif known[1] != previous and None not in (known[1], previous):
-                sentence = (
+                self.violated(
+                    MATCHING,
                     f"{known[2]} and {replica} had the same entry after different predecessors.\n"
                     f"On {known[2]}, entry {index} of term {entry[0]} follows an entry of term {known[1]}.\n"
-                    f"On {replica}, it follows an entry of term {previous}."
+                    f"On {replica}, it follows an entry of term {previous}.",
+                    known[2],
+                    replica,
                 )
-                self.violated(MATCHING, sentence, known[2], replica)
             previous = entry[0]
         term = journal.term
         if previous == term:
@@ -253,30 +261,35 @@ class RaftInvariants(LogInvariants):
         members = entry[1]["members"]
         started = f"{leader} started a membership change"
         if earlier and max(earlier) >= len(self.committed):
-            sentence = (
+            self.violated(
+                ONE_CHANGE,
                 f"{started} before the previous change was committed.\n"
-                f"The previous change is entry {max(earlier)}, and the new change is entry {index}."
+                f"The previous change is entry {max(earlier)}, and the new change is entry {index}.",
+                leader,
             )
-            self.violated(ONE_CHANGE, sentence, leader)
         elif term not in self.committed_in:
-            sentence = (
-                f"{started} before it had committed an entry of its term.\nThe change is entry {index} in term {term}."
+            self.violated(
+                ONE_CHANGE,
+                f"{started} before it had committed an entry of its term.\nThe change is entry {index} in term {term}.",
+                leader,
             )
-            self.violated(ONE_CHANGE, sentence, leader)
         elif len(set(members.items()) ^ set(last.items())) > 1:
-            sentence = (
+            self.violated(
+                ONE_CHANGE,
                 f"{started} that affects more than one replica.\n"
-                f"Entry {index} changes the members from {' '.join(last)} to {' '.join(members)}."
+                f"Entry {index} changes the members from {' '.join(last)} to {' '.join(members)}.",
+                leader,
             )
-            self.violated(ONE_CHANGE, sentence, leader)
         for newcomer in members.keys() - last.keys():
             theirs = self.journals[newcomer]
             if theirs.disk == members[newcomer] and theirs.log.last_term < term:
-                sentence = (
+                self.violated(
+                    CAUGHT_UP,
                     f"{leader} added {newcomer} as a member before {newcomer} had caught up.\n"
-                    f"The change is entry {index}, but the log of {newcomer} ended at entry {theirs.log.last_index}."
+                    f"The change is entry {index}, but the log of {newcomer} ended at entry {theirs.log.last_index}.",
+                    leader,
+                    newcomer,
                 )
-                self.violated(CAUGHT_UP, sentence, leader, newcomer)
 
     def _check_candidate(self, replica: str, journal: JournalState, term: int) -> None:
         """Check that a removed replica starts an election only with pre-votes from a majority of the members it knows."""
@@ -286,11 +299,12 @@ class RaftInvariants(LogInvariants):
             return
         supporters = {owner, *self.supporters.get((term, replica), ())}
         if 2 * len(supporters.intersection(known)) <= len(known):
-            sentence = (
+            self.violated(
+                REMOVED_REPLICA,
                 f"{replica} is not a member, but started an election without pre-votes from a majority.\n"
-                f"Replicas that granted it a pre-vote for term {term}: {', '.join(sorted(supporters - {owner})) or 'none'}."
+                f"Replicas that granted it a pre-vote for term {term}: {', '.join(sorted(supporters - {owner})) or 'none'}.",
+                replica,
             )
-            self.violated(REMOVED_REPLICA, sentence, replica)
 
     # ---- messages
 
@@ -326,11 +340,12 @@ class RaftInvariants(LogInvariants):
             self._report_log(replica, f"entry {index} has term {term}", journal)
         elif (listed := snapshot.get("members")) != (committed := self._committed_members_at(index)):
             in_snapshot, in_log = (" ".join(members or ["nobody"]) for members in (listed, committed))
-            sentence = (
+            self.violated(
+                SNAPSHOT,
                 f"{replica} had a snapshot with the wrong members.\n"
-                f"The snapshot after entry {index} lists {in_snapshot}, but the log lists {in_log}."
+                f"The snapshot after entry {index} lists {in_snapshot}, but the log lists {in_log}.",
+                replica,
             )
-            self.violated(SNAPSHOT, sentence, replica)
         else:
             self.check_snapshot(replica, index, snapshot["machine"], snapshot["clients"])
 
@@ -366,11 +381,12 @@ class RaftInvariants(LogInvariants):
         members = self._members_of(self.journals[replica])
         voters = [member for member in members if self.votes.get((term, member)) == replica]
         if 2 * len(voters) <= len(members):
-            sentence = (
+            self.violated(
+                ELECTED,
                 f"{replica} became the leader of term {term} without votes from a majority.\n"
-                f"Replicas with a vote for it on disk: {', '.join(voters) or 'none'}."
+                f"Replicas with a vote for it on disk: {', '.join(voters) or 'none'}.",
+                replica,
             )
-            self.violated(ELECTED, sentence, replica)
         log = self.journals[replica].log
         earlier, index = max((entry for entry in self.committed_in.items() if entry[0] < term), default=(0, 0))
         if index > log.last_removed and log.term(index) != self.committed[index][0]:
@@ -438,12 +454,13 @@ class RaftInvariants(LogInvariants):
         responded_at = self.majority_responded_at(replica)
         if responded_at < min(arrived_at, self.clocks.acted_at - self.lease_seconds) - ROUNDING_SECONDS:
             last = f"{self.clocks.acted_at - responded_at:.3f} s earlier" if responded_at > -math.inf else "never"
-            sentence = (
+            self.violated(
+                CONFIRMED,
                 f"{replica} served a read without confirming that it was still the leader.\n"
                 f"No majority had responded since the read of {request.client} arrived.\n"
-                f"Last response from a majority, on the clock of {replica}: {last}."
+                f"Last response from a majority, on the clock of {replica}: {last}.",
+                replica,
             )
-            self.violated(CONFIRMED, sentence, replica)
 
     def majority_responded_at(self, leader: str) -> float:
         """Return the latest time since which a majority has responded to the leader in its term, on the leader's clock."""
@@ -458,16 +475,18 @@ class RaftInvariants(LogInvariants):
         return not self.clocks.are_faulty
 
     def _report_log(self, replica: str, claim: str, journal: JournalState) -> None:
-        sentence = (
+        self.violated(
+            ON_DISK,
             f"{replica} misreported the log on its disk.\nIt claimed that {claim}.\n"
-            f"The log on its disk ended at entry {journal.log.last_index} of term {journal.log.last_term}."
+            f"The log on its disk ended at entry {journal.log.last_index} of term {journal.log.last_term}.",
+            replica,
         )
-        self.violated(ON_DISK, sentence, replica)
 
     def _report_uncommitted(self, replica: str, index: int) -> None:
-        sentence = (
+        self.violated(
+            ONE_ENTRY,
             f"{replica} treated an uncommitted entry as committed.\n"
             f"It treated entry {index} as committed, but the last committed entry was {len(self.committed) - 1}.\n"
-            "An entry is committed when a majority has stored it, or a later entry, during that entry's own term."
+            "An entry is committed when a majority has stored it, or a later entry, during that entry's own term.",
+            replica,
         )
-        self.violated(ONE_ENTRY, sentence, replica)

@@ -33,11 +33,12 @@ class ReadOnlyReplicasInvariants(Invariants):
         before = self.numbers[replica]
         self.on_start(replica, records)
         if self.numbers[replica] < before:
-            sentence = (
+            self.violated(
+                NEVER_BACK,
                 f"{replica} lost updates when it compacted its journal.\n"
-                f"It had {before} updates before the compaction, and {self.numbers[replica]} afterward."
+                f"It had {before} updates before the compaction, and {self.numbers[replica]} afterward.",
+                replica,
             )
-            self.violated(NEVER_BACK, sentence, replica)
 
     def on_record(self, replica: str, record: Record) -> None:
         if record["type"] == "state":
@@ -50,11 +51,12 @@ class ReadOnlyReplicasInvariants(Invariants):
             client, sequence, result = record["request"]
             first, _ = self.results.setdefault((client, sequence), (number, result))
             if first != number:
-                sentence = (
+                self.violated(
+                    ONCE,
                     f"{replica} executed a request twice.\n"
-                    f"Request {sequence} of {client} became update {first}, and then update {number}."
+                    f"Request {sequence} of {client} became update {first}, and then update {number}.",
+                    replica,
                 )
-                self.violated(ONCE, sentence, replica)
 
     def executed(self) -> Collection[tuple[str, int]]:
         return self.results

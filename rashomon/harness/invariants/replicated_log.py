@@ -157,12 +157,13 @@ class LogInvariants(Invariants):
                 result = self.state.execute(request.operation).result
                 self._compare_with_model(position, request.operation, result, changes_state=False)
                 if result != outcome.result and copy(result) != outcome.result:
-                    sentence = (
+                    self.violated(
+                        CORRECT_REPLIES,
                         f"{replica} returned a wrong result for a read.\n"
                         f"It returned {describe(outcome.result)} to {client}.\n"
-                        f"After {self.index_name} {position}, a replay of the log returns {describe(result)}."
+                        f"After {self.index_name} {position}, a replay of the log returns {describe(result)}.",
+                        replica,
                     )
-                    self.violated(CORRECT_REPLIES, sentence, replica)
             return
         known = self.results.get((client, sequence))
         if known is None:

@@ -63,11 +63,12 @@ class TwoPhaseCommitInvariants(LogInvariants):
             self.violated(IN_DOUBT, sentence, replica)
         first = self.requests.setdefault(number, request)
         if first != request:
-            sentence = (
+            self.violated(
+                ONE_OPERATION,
                 f"Two different requests were prepared as transaction {number}.\n"
-                f"The first was {describe(first, 'request')}.\n{replica} prepared {describe(request, 'request')}."
+                f"The first was {describe(first, 'request')}.\n{replica} prepared {describe(request, 'request')}.",
+                replica,
             )
-            self.violated(ONE_OPERATION, sentence, replica)
         self.in_doubt[replica] = self.stored[replica] = number
 
     def _on_decision(self, replica: str, number: int, commit: bool) -> None:
@@ -77,17 +78,20 @@ class TwoPhaseCommitInvariants(LogInvariants):
                 return
             missing = next((name for name in self.replicas if self.stored[name] < number), None)
             if missing is not None:
-                sentence = (
+                self.violated(
+                    ALL_PREPARED,
                     f"{replica} committed transaction {number} before {missing} had prepared it.\n"
-                    f"{missing} had prepared only the transactions up to {self.stored[missing]}."
+                    f"{missing} had prepared only the transactions up to {self.stored[missing]}.",
+                    replica,
+                    missing,
                 )
-                self.violated(ALL_PREPARED, sentence, replica, missing)
             client, sequence, operation = self.requests[number]
             if self.clients.has_executed(client, sequence):
-                sentence = (
-                    f"Request {sequence} of {client} was executed twice.\nThe second execution is transaction {number}."
+                self.violated(
+                    ONCE,
+                    f"Request {sequence} of {client} was executed twice.\nThe second execution is transaction {number}.",
+                    replica,
                 )
-                self.violated(ONCE, sentence, replica)
             self.execute(number, client, sequence, operation)
             self.finish_index(number)
         elif self.decisions[number][0] != commit:

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import Field
 
+from rashomon.harness.spec.base import Spec
 from rashomon.node.machine import Operation
 
 NodeRole = Literal["leader", "previous", "candidate", "follower"]
@@ -17,11 +18,7 @@ NodeRole = Literal["leader", "previous", "candidate", "follower"]
 AwaitedEvent = Literal["time", "leader", "candidate", "vote", "send", "deliver", "responses"]
 
 
-class _PlanPart(BaseModel):
-    model_config = ConfigDict(extra="forbid", frozen=True, allow_inf_nan=False)
-
-
-class WaitStep(_PlanPart):
+class WaitStep(Spec):
     """Waits for an event, for at most `seconds`.
 
     time             no event
@@ -37,7 +34,7 @@ class WaitStep(_PlanPart):
     seconds: float = Field(ge=0)
 
 
-class OperationStep(_PlanPart):
+class OperationStep(Spec):
     """Sends an operation to a node, and does not wait for the response."""
 
     do: Literal["request"] = "request"
@@ -51,7 +48,7 @@ class OperationStep(_PlanPart):
         return {"f": self.f, "key": self.key, "value": self.value}
 
 
-class FaultStep(_PlanPart):
+class FaultStep(Spec):
     """Injects a fault into a node. Without `seconds`, the fault lasts until the step `heal`.
 
     Such a fault is skipped if it would take the leader's last follower.
@@ -64,14 +61,14 @@ class FaultStep(_PlanPart):
     seconds: float | None = Field(default=None, gt=0)
 
 
-class HoldStep(_PlanPart):
+class HoldStep(Spec):
     """Holds back the messages that are in flight from and to a node."""
 
     do: Literal["hold"] = "hold"
     node: NodeRole
 
 
-class RepairStep(_PlanPart):
+class RepairStep(Spec):
     """Heals the oldest faults until a majority can survive one more (`heal`), or delivers held messages (`release`)."""
 
     do: Literal["heal", "release"]
@@ -80,7 +77,7 @@ class RepairStep(_PlanPart):
 PlanStep = Annotated[WaitStep | OperationStep | FaultStep | HoldStep | RepairStep, Field(discriminator="do")]
 
 
-class FailoverPlan(_PlanPart):
+class FailoverPlan(Spec):
     leader_messages: list[str]
     """The types of the messages that only a leader sends."""
     rounds: list[list[PlanStep]]

@@ -17,17 +17,16 @@ from __future__ import annotations
 
 from typing import Any, ClassVar, Literal, Self
 
-from pydantic import BaseModel, ConfigDict, Field, SerializerFunctionWrapHandler, model_serializer, model_validator
+from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
+from rashomon.harness.spec.base import Spec
 from rashomon.harness.yaml_document import problem_error
 
 ANY_MESSAGE = "any"
 
 
-class PointCondition(BaseModel):
+class PointCondition(Spec):
     """The keys that a required event and a forbidden event have in common."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     qualifiers_by_kind: ClassVar[dict[str, tuple[str, ...]]] = {
         "message": ("sender", "receiver", "fields", "lost"),
@@ -130,10 +129,8 @@ class ForbiddenEvent(PointCondition):
     )
 
 
-class PointSpec(BaseModel):
+class PointSpec(Spec):
     """The statement that a scenario demonstrates, and the conditions under which a run has shown it."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     statement: str = Field(
         min_length=1,

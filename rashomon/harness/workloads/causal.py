@@ -10,7 +10,7 @@ from rashomon.harness.checkers.causal_durability import find_missing_writes
 from rashomon.harness.checkers.run.final_reads import final_reads_position
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import pair_events
-from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload
 from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import PositiveWeight, Weight
@@ -56,7 +56,7 @@ class Causal(KeyedWorkload):
 
     def plan(self, process: int, number: int) -> Operation:
         rng = self.rng(process, number)
-        f = choose_by_weight(rng, {"read": self.options.read, "write": self.options.write})
+        f = self.choose_function(rng, "read", "write")
         key = f"{self.key(process, number)}.{rng.randrange(self.options.keys_at_once)}"
         return {"f": f, "key": key, "value": self.value(process, number) if f == "write" else None}
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import BUSY_KEYS, KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.keyed import BUSY_KEYS, KeyedOptions, KeyedWorkload
 from rashomon.harness.workloads.odd_values import LARGE
 from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_KEY, WorkloadTraits
 from rashomon.node.machine import Operation
@@ -47,7 +47,7 @@ class Counter(KeyedWorkload):
 
     def plan(self, process: int, number: int) -> Operation:
         rng = self.rng(process, number)
-        f = choose_by_weight(rng, {"add": self.options.add, "read": self.options.read})
+        f = self.choose_function(rng, "add", "read")
         key, amount = self.key(process, number), None
         if f == "add":
             amount = 0 if self.odd_kind("zero", process, number) else rng.randint(1, self.options.largest)

@@ -283,6 +283,10 @@ class KeyedWorkload(Workload):
         """Return the random generator for one operation. It is reused, and so is valid only until this thread's next call."""
         return shared_rng_for(self.seed, process, number)
 
+    def choose_function(self, rng: random.Random, *functions: str) -> str:
+        """Choose one of the functions at random. The weight of each is the option with its name."""
+        return choose_by_weight(rng, {name: getattr(self.options, name) for name in functions})
+
     def _final_keys(self, keys: Sequence[str]) -> list[str]:
         limit = self.options.final_keys
         if len(keys) <= limit:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import BUSY_KEYS, KeyedWorkload, StoredValueOptions, choose_by_weight
+from rashomon.harness.workloads.keyed import BUSY_KEYS, KeyedWorkload, StoredValueOptions
 from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_VALUE, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import Count, PositiveWeight, Weight
@@ -42,6 +42,6 @@ class Log(KeyedWorkload):
     options: LogOptions
 
     def plan(self, process: int, number: int) -> Operation:
-        f = choose_by_weight(self.rng(process, number), {"append": self.options.append, "read": self.options.read})
+        f = self.choose_function(self.rng(process, number), "append", "read")
         value = self.value(process, number) if f == "append" else None
         return {"f": f, "key": self.key(process, number), "value": value}

@@ -7,7 +7,7 @@ from typing import Any
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload
 from rashomon.harness.workloads.workload import RETURNS_RESULT, SENDS_KEY, Memory, WorkloadTraits, tuples_in
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import Count, PositiveWeight, Weight
@@ -53,7 +53,7 @@ class Mailbox(KeyedWorkload):
 
     def plan(self, process: int, number: int) -> Operation:
         rng = self.rng(process, number)
-        f = choose_by_weight(rng, {"send": self.options.send, "mark": self.options.mark, "list": self.options.list})
+        f = self.choose_function(rng, "send", "mark", "list")
         message = self.text(f"m{self.number(process, number)}", process, number)
         if (near := self.near_number(process, number)) is not None:
             message = rng.choice((f"m{near}", f"m{near}", f"M{near}", f"m{near} ", f"m{near}0"))

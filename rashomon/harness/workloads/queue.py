@@ -9,7 +9,7 @@ from pydantic import Field
 
 from rashomon.harness.checkers.models.queue.drain import unfinished_queues
 from rashomon.harness.history.events import Event
-from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedWorkload, StoredValueOptions, choose_by_weight
+from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedWorkload, StoredValueOptions
 from rashomon.harness.workloads.workload import Memory, OperationNeeds, WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import PositiveWeight, Weight
@@ -102,8 +102,7 @@ class Queue(KeyedWorkload):
         return self.options.at_least_once and has_default_mix and self.seed % _SEEDS_PER_MIXED_RUN != 0
 
     def plan(self, process: int, number: int) -> Operation:
-        weights = {"enqueue": self.options.enqueue, "dequeue": self.options.dequeue}
-        f = choose_by_weight(self.rng(process, number), weights)
+        f = self.choose_function(self.rng(process, number), "enqueue", "dequeue")
         key = self.key(process, number)
         if f == "dequeue" and self.options.at_least_once:
             return _PlannedDequeue(f=f, key=key, value=None, spare=self.value(process, number))

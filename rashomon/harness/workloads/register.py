@@ -45,7 +45,7 @@ from rashomon.harness.history.ballast import is_ballast_key
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.spec.explore import MAX_BALLAST_MIB
 from rashomon.harness.workloads.deleted_keys import DeletionStep, deletion_step
-from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedWorkload, StoredValueOptions, choose_by_weight
+from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedWorkload, StoredValueOptions
 from rashomon.harness.workloads.odd_values import look_alike, near_value
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import (
@@ -206,8 +206,11 @@ class Register(KeyedWorkload):
         if self._is_single_write(client, number):
             return {"f": "write", "key": f"{self.key_prefix}{client}.w{number}", "value": self.number(process, number)}
         key = self.key(process, number)
-        weights = {"read": self.options.read, "write": self.options.write, "cas": self.options.cas}
-        f = "read" if self._only_reads(client) else choose_by_weight(self.rng(process, number), weights)
+        f = (
+            "read"
+            if self._only_reads(client)
+            else self.choose_function(self.rng(process, number), "read", "write", "cas")
+        )
         if f == "cas":
             return {"f": f, "key": key, "value": [None, self.comparable_value(process, number)]}
         return {"f": f, "key": key, "value": self.value(process, number) if f == "write" else None}

@@ -7,7 +7,7 @@ from typing import Any
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedWorkload, StoredValueOptions, choose_by_weight
+from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedWorkload, StoredValueOptions
 from rashomon.harness.workloads.odd_values import look_alike, near_value
 from rashomon.harness.workloads.workload import (
     RETURNS_RESULT,
@@ -74,9 +74,8 @@ class Set(KeyedWorkload):
     options: SetOptions
 
     def plan(self, process: int, number: int) -> Operation:
-        options, rng = self.options, self.rng(process, number)
-        weights = {name: getattr(options, name) for name in ("add", "remove", "contains", "read")}
-        f = choose_by_weight(rng, weights)
+        rng = self.rng(process, number)
+        f = self.choose_function(rng, "add", "remove", "contains", "read")
         value: Any = self.value(process, number) if f == "add" else None
         if f in ("remove", "contains"):
             value = rng.randrange(_MAX_REMEMBERED)  # an index into the remembered elements, which `bind` resolves

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedOptions, KeyedWorkload
 from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
 from rashomon.node.option_types import OperationsPerKey, PositiveWeight, Weight
@@ -38,6 +38,6 @@ class WriteOnce(KeyedWorkload):
     options: WriteOnceOptions
 
     def plan(self, process: int, number: int) -> Operation:
-        f = choose_by_weight(self.rng(process, number), {"read": self.options.read, "write": self.options.write})
+        f = self.choose_function(self.rng(process, number), "read", "write")
         value = self.value(process, number) if f == "write" else None
         return {"f": f, "key": self.key(process, number), "value": value}

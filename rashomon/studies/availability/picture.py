@@ -12,6 +12,7 @@ from rashomon.studies.availability.outages import CAUSES
 _COLORS = dict(zip(CAUSES, ("#0072b2", "#e69f00", "#009e73", "#d55e00", "#999999"), strict=True))
 _NINES_X, _NINES_WIDTH, _CAUSES_X, _CAUSES_WIDTH, _WIDTH = 170, 360, 560, 330, 990
 _TOP, _ROW, _BAR = 100, 26, 14
+_HALF_MTTR, _DOUBLE_MTTF = "white", "#222"  # the colors of the dots
 
 
 def format_seconds(seconds: float) -> str:
@@ -54,8 +55,8 @@ def _all_nines(estimate: Estimate) -> tuple[float | None, ...]:
 
 def _legend() -> Iterator[str]:
     yield _text(_NINES_X, 58, "nines", 'font-weight="bold"')
-    yield _half_mttr(_NINES_X + 4, 74) + _text(_NINES_X + 14, 78, "with half the MTTR")
-    yield _double_mttf(_NINES_X + 154, 74) + _text(_NINES_X + 164, 78, "with twice the MTTF")
+    yield _dot(_NINES_X + 4, 74, _HALF_MTTR) + _text(_NINES_X + 14, 78, "with half the MTTR")
+    yield _dot(_NINES_X + 154, 74, _DOUBLE_MTTF) + _text(_NINES_X + 164, 78, "with twice the MTTF")
     yield _text(_CAUSES_X, 58, "downtime in seconds per year, by cause", 'font-weight="bold"')
     x = _CAUSES_X
     for cause, color in _COLORS.items():
@@ -71,9 +72,9 @@ def _row(estimate: Estimate, y: float, pixels_per_nine: float) -> Iterator[str]:
         return
     yield _rectangle(_NINES_X, y, estimate.nines * pixels_per_nine, _BAR, "#c5d3df")
     yield _text(_NINES_X + 4, y + 11, f"{estimate.nines:.1f}")
-    for mark, nines, offset in zip((_half_mttr, _double_mttf), _all_nines(estimate)[1:], (2, _BAR - 2), strict=True):
+    for fill, nines, offset in zip((_HALF_MTTR, _DOUBLE_MTTF), _all_nines(estimate)[1:], (2, _BAR - 2), strict=True):
         if nines is not None:
-            yield mark(_NINES_X + nines * pixels_per_nine, y + offset)
+            yield _dot(_NINES_X + nines * pixels_per_nine, y + offset, fill)
     x = float(_CAUSES_X)
     for cause, seconds in estimate.seconds_a_year.items():
         width = _CAUSES_WIDTH * seconds / estimate.total_seconds
@@ -83,12 +84,8 @@ def _row(estimate: Estimate, y: float, pixels_per_nine: float) -> Iterator[str]:
     yield _text(_WIDTH - 12, y + 11, f"{format_seconds(estimate.total_seconds)} s", 'text-anchor="end"')
 
 
-def _half_mttr(x: float, y: float) -> str:
-    return f'<circle cx="{x:.1f}" cy="{y:.1f}" r="3.5" fill="white" stroke="#222"/>'
-
-
-def _double_mttf(x: float, y: float) -> str:
-    return f'<circle cx="{x:.1f}" cy="{y:.1f}" r="3.5" fill="#222" stroke="#222"/>'
+def _dot(x: float, y: float, fill: str) -> str:
+    return f'<circle cx="{x:.1f}" cy="{y:.1f}" r="3.5" fill="{fill}" stroke="#222"/>'
 
 
 def _rectangle(x: float, y: float, width: float, height: float, color: str) -> str:

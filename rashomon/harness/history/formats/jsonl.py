@@ -23,10 +23,13 @@ from typing import Any, Literal
 from msgspec import UNSET, MsgspecError, Struct, UnsetType, convert, field
 from msgspec.json import Decoder
 
-from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, Event
-from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker, has_keys, take_key
+from rashomon.harness.history.events import FINAL_READS, HARNESS, NON_CLIENTS, Event
+from rashomon.harness.history.formats.jepsen import RETURNING, has_keys
 from rashomon.harness.history.formats.never import is_never
-from rashomon.harness.history.formats.results import add_result, has_results_as_values, reject_changed_value
+from rashomon.harness.history.formats.results import (
+    EventConverter,
+    has_results_as_values,
+)
 from rashomon.harness.history.formats.rows import Rows, find_field, is_operation, with_documented_names
 from rashomon.harness.history.formats.text import (
     MAX_LINE_LENGTH,
@@ -64,10 +67,8 @@ _parse_plain = Decoder().decode
 
 def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOperation]]:
     """Yield each event or operation of a JSON history with its line number. An incomplete last line is ignored."""
-    pending_values: dict[Any, Any] = {}
-    """The argument of each process's pending operation."""
-    results: ResultTracker | None = None
-    has_intervals = keyed = may_have_gaps = False
+    converter: EventConverter | None = None
+    has_intervals = may_have_gaps = False
     for count, (number, event) in enumerate(json_objects(path)):
         if not count:
             has_intervals = is_operation(event)
@@ -75,7 +76,7 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpe
             may_have_gaps = rows.are_transactions and event.get("f") not in _FUNCTIONS_OF_RUNS
             if not has_intervals and not rows.are_transactions:
                 keyed = has_keys(json_objects(path)) is True
-                results = ResultTracker() if keyed or _has_results_as_values(path) else None
+                converter = EventConverter(keyed, keyed or _has_results_as_values(path))
         if has_intervals:
             yield number, rows.operation(event, number)
             continue
@@ -85,11 +86,7 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpe
                 f"event {show(event['index'])} is at position {count} in the file: events are missing or out of order",
             )
         with_documented_names(event)
-        if keyed and event.get("process") != NEMESIS:
-            take_key(number, event)
-        if results is None and not rows.are_transactions:
-            reject_changed_value(number, event, pending_values)
-        yield number, event if results is None else add_result(event, results)
+        yield number, converter.convert(number, event) if converter else event
 
 
 def _has_results_as_values(path: Path) -> bool:
@@ -282,7 +279,7 @@ def _pair(  # noqa: C901 (a hot loop, which avoids function calls for each line)
             if type(process) is str:
                 if not 0 <= time <= MAX_TIME_NS:
                     return None
-                if process in (NEMESIS, HARNESS):
+                if process in NON_CLIENTS:
                     are_final = are_final or (process == HARNESS and event.value == FINAL_READS)
                     counts_messages = counts_messages or (process == HARNESS and event.f == MESSAGES)
                     continue

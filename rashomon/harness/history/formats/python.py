@@ -9,10 +9,13 @@ from typing import Any
 from msgspec import structs
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import NEMESIS, BadHistory, Event
+from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.formats.intervals import record_from_intervals
-from rashomon.harness.history.formats.jepsen import ResultTracker, has_keys, take_key
-from rashomon.harness.history.formats.results import add_result, has_results_as_values, reject_changed_value
+from rashomon.harness.history.formats.jepsen import has_keys
+from rashomon.harness.history.formats.results import (
+    EventConverter,
+    has_results_as_values,
+)
 from rashomon.harness.history.formats.rows import Rows, is_operation, with_documented_names, with_plain_values
 from rashomon.harness.history.formats.text import BadLine
 from rashomon.harness.history.formats.timestamps import TimeOrder, with_timestamps
@@ -20,12 +23,14 @@ from rashomon.harness.history.formats.transactions import StepCollector, collect
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
 from rashomon.harness.history.values import PLAIN_TYPES
 
+_Item = Mapping[str, Any] | HistoryOperation
+
 _EVENT_KEYS = ("process", "f", "key", "value", "result", "type", "time", "replica")
 _NON_STEP_KEYS = ("process", "f", "type", "time", "replica")
 
 
 def record_from(
-    items: Iterable[Mapping[str, Any] | HistoryOperation],
+    items: Iterable[_Item],
     collector: StepCollector | None = None,
     time_order: TimeOrder = "sorted",
 ) -> PairedOperations:
@@ -70,10 +75,8 @@ def record_from(
         raise BadInput(f"not a valid history: {error}") from error
 
 
-def _operations(
-    items: Iterable[Mapping[str, Any] | HistoryOperation], rows: Rows, collector: StepCollector | None
-) -> list[HistoryOperation]:
-    def as_operation(item: Mapping[str, Any] | HistoryOperation, number: int) -> HistoryOperation:
+def _operations(items: Iterable[_Item], rows: Rows, collector: StepCollector | None) -> list[HistoryOperation]:
+    def as_operation(item: _Item, number: int) -> HistoryOperation:
         if not isinstance(item, HistoryOperation):
             return rows.operation(_mapping(item, number), number)
         # Copy it, because the collector removes the steps from the operation.
@@ -91,9 +94,7 @@ def _operations(
     return operations
 
 
-def _pair_transactions(
-    items: Iterable[Mapping[str, Any] | HistoryOperation], time_order: TimeOrder, collector: StepCollector
-) -> PairedOperations:
+def _pair_transactions(items: Iterable[_Item], time_order: TimeOrder, collector: StepCollector) -> PairedOperations:
     """Pair the events of transactions as a stream. The collector converts their steps to plain values."""
 
     def copy(item: Any, number: int) -> Event:
@@ -121,15 +122,9 @@ def _mapping(item: object, number: int) -> Mapping[str, Any]:
     return item
 
 
-def _events(items: Iterable[Mapping[str, Any] | HistoryOperation]) -> Iterator[Event]:
+def _events(items: Iterable[_Item]) -> Iterator[Event]:
     events = [dict(with_plain_values(_mapping(item, number), _EVENT_KEYS, number)) for number, item in enumerate(items)]
     keyed = has_keys(enumerate(events)) is True
-    results = ResultTracker() if keyed or has_results_as_values(events) else None
-    pending_values: dict[Any, Any] = {}
+    converter = EventConverter(keyed, keyed or has_results_as_values(events))
     for number, event in enumerate(events):
-        with_documented_names(event)
-        if keyed and event.get("process") != NEMESIS:
-            take_key(number, event)
-        if results is None:
-            reject_changed_value(number, event, pending_values)
-        yield event if results is None else add_result(event, results)
+        yield converter.convert(number, with_documented_names(event))

@@ -14,6 +14,7 @@ For maintainers: adding a file format
 from __future__ import annotations
 
 import os
+import re
 import select
 import weakref
 from array import array
@@ -28,12 +29,17 @@ from typing import IO, Any
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.formats.directories import find_history
+from rashomon.harness.history.formats.directories import find_history, jepsen_history_in
 from rashomon.harness.history.formats.intervals import events_of, record_from_intervals, return_late
 from rashomon.harness.history.formats.jepsen import (
     JEPSEN_FORMATS,
+    KEYS_UNKNOWN,
     drop_early_results,
+    has_keys,
+    is_log,
     is_log_file,
+    is_results_file,
+    map_events,
     raw_events,
     read_edn,
     read_keyed_edn,
@@ -45,11 +51,10 @@ from rashomon.harness.history.formats.jsonl import (
     read_jsonl,
     read_operations,
 )
-from rashomon.harness.history.formats.porcupine import is_porcupine_log, read_porcupine
-from rashomon.harness.history.formats.recognize import JEPSEN_MAGIC, recognize
+from rashomon.harness.history.formats.porcupine import LOG_LINE, is_porcupine_json, is_porcupine_log, read_porcupine
 from rashomon.harness.history.formats.results import interpret_results
 from rashomon.harness.history.formats.rows import Rows
-from rashomon.harness.history.formats.table import read_csv
+from rashomon.harness.history.formats.table import is_table, read_csv
 from rashomon.harness.history.formats.text import (
     UTF_16_MARKS,
     BadLine,
@@ -75,6 +80,12 @@ from rashomon.node.registry import unknown_name
 
 _Parser = Callable[[Path, Rows], Iterator[tuple[int, Any]]]
 """A function that yields the events or operations of a file, each paired with the number of the line on which it ends."""
+JEPSEN_MAGIC = "JEPSEN\0"
+"""The first characters of Jepsen's binary `test.jepsen` file."""
+_SUFFIXES = {".jsonl": "jsonl", ".edn": "edn", ".ndjson": "jsonl", ".csv": "csv", ".tsv": "csv"}
+_EDN = re.compile(r"""[\[({\s,]*(?:#[\w.:]+\s*)?\{\s*:|[\[(]\s*(?:[\])]|$)|#(?:_|\{|[A-Za-z:][\w.:/-]*\s*[\[({])""")
+"""Matches the start of EDN: a map with keywords, empty brackets, or a tag. A `#` alone may just start a title or comment."""
+_JSON = re.compile(r"""\[?\s*\{\s*"(?:[^"\\]|\\.)*"\s*:[\s\d"\[{tfn-]""")
 
 
 def _jepsen_parser(parser: Callable[[Path], Iterator[tuple[int, Any]]]) -> _Parser:
@@ -348,24 +359,21 @@ class HistoryReader:
     def _items_before_truncation(self) -> Iterator[Any]:
         """Yield the file's events or operations, except for the contents of the last line if that line may be truncated."""
         last = max((number for number, line in numbered_lines(self.file) if line.strip()), default=0)
-        items, is_first = self._items(), True
+        is_first = True
         last_row: HistoryOperation | None = None
-        while True:
-            try:
-                item = next(items)
-            except StopIteration:
-                if last_row is not None and self._rows.ends_with_time:
-                    yield last_row
-                return
-            except BadLine as error:
-                if error.line < last or is_first:
-                    raise
-                return
-            is_first = False
-            if self.line < last or self._ends_with_bracket:
-                yield item
-            elif isinstance(item, HistoryOperation):
-                last_row = item
+        try:
+            for item in self._items():
+                is_first = False
+                if self.line < last or self._ends_with_bracket:
+                    yield item
+                elif isinstance(item, HistoryOperation):
+                    last_row = item
+        except BadLine as error:
+            if error.line < last or is_first:
+                raise
+            return
+        if last_row is not None and self._rows.ends_with_time:
+            yield last_row
 
     def _with_times(self, events: Iterable[Event]) -> Iterator[Event]:
         rest = iter(events)
@@ -393,11 +401,11 @@ def open_history(path: Path, format: str = "auto", report: Callable[[int], None]
     with ExitStack() as cleanup:
         try:
             copy = cleanup.enter_context(_copy_pipe(path, report)) if _is_pipe(path) else None
+            reader = HistoryReader(path, format, copy)
             if format == "auto":
-                format = _detect_format(path, path if copy is None else Path(copy.name))
+                reader.format = _detect_format(path, reader.file)
         except OSError as error:
             raise BadInput(f"{path}: can't be read ({error.strerror})") from error
-        reader = HistoryReader(path, format, copy)
         if copy is not None:
             weakref.finalize(reader, cleanup.pop_all().close)
         return reader
@@ -453,3 +461,43 @@ def _copy_pipe(path: Path, report: Callable[[int], None]) -> IO[bytes]:
     finally:
         os.close(pipe)
     return copy
+
+
+def recognize(path: Path, head: str, file: Path) -> str | None:
+    """Return the format of the history at `path`, whose text begins with `head`, or None if the format is not
+    recognized.
+
+    `file` holds the history's contents. It is read further if `head` does not show whether EDN values have keys. Raises
+    `BadInput` if that remains unclear, or if the file is Jepsen's binary file or its results file.
+    """
+    if head.startswith(JEPSEN_MAGIC):
+        raise BadInput(f"{path}: this is Jepsen's binary file: check the history.edn next to it")
+    lines = [line for line in head.splitlines() if line.strip() and not line.lstrip().startswith(";")]
+    detected = _format_from_lines(lines) or _SUFFIXES.get(path.suffix.lower())
+    if detected is None and (not lines or lines[0].lstrip().startswith("{")):
+        detected = "jsonl"
+    if detected != "edn":
+        return detected
+    if is_results_file(file):
+        history = jepsen_history_in(path.parent) or "the history.edn of the same run"
+        raise BadInput(f"{path}: this is Jepsen's verdict, not a history: check {history}")
+    keyed = has_keys(map_events(file))
+    if keyed is None:
+        raise BadInput(f"{path}: {KEYS_UNKNOWN}")
+    return "edn-keyed" if keyed else "edn"
+
+
+def _format_from_lines(lines: list[str]) -> str | None:
+    """Return the format that the first lines of a file indicate, or None if they are inconclusive."""
+    if not lines:
+        return None
+    if LOG_LINE.fullmatch(lines[0]):
+        return "porcupine"
+    text = "\n".join(lines).lstrip()
+    if _EDN.match(text):
+        return "edn"
+    if _JSON.match(text):
+        return "porcupine" if is_porcupine_json(text) else "jsonl"
+    if is_log(lines):
+        return "jepsen-log"
+    return "csv" if is_table(text) else None

@@ -9,8 +9,8 @@ from typing import Any
 
 from msgspec import structs
 
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
-from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker
+from rashomon.harness.history.events import NEMESIS, NON_CLIENTS, Event
+from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker, take_key
 from rashomon.harness.history.formats.text import BadLine
 from rashomon.harness.history.functions import RETURNS_VALUE, TAKES_ELEMENT
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, fills_in, in_call_order
@@ -225,7 +225,7 @@ def has_results_as_values(events: Iterable[Event]) -> bool:
     has_result_as_value = False
     for event in events:
         process = event.get("process")
-        if process in (NEMESIS, HARNESS) or not isinstance(process, int | str):
+        if process in NON_CLIENTS or not isinstance(process, int | str):
             continue
         if "result" in event:
             return False
@@ -240,26 +240,35 @@ def has_results_as_values(events: Iterable[Event]) -> bool:
     return has_result_as_value
 
 
-def add_result(event: Event, results: ResultTracker) -> Event:
-    """Convert a Jepsen-style event to Rashomon's form, with separate `value` and `result`. Only client events are changed."""
-    if event.get("process") in (NEMESIS, HARNESS):
+class EventConverter:
+    """Converts the events of a JSON file or a Python list to Rashomon's form, with separate `key`, `value` and `result`."""
+
+    def __init__(self, keyed: bool, follows_jepsen: bool) -> None:
+        """`keyed` says that values are `[key value]` pairs, and `follows_jepsen` that a completion's value is its result."""
+        self._keyed = keyed
+        self._results = ResultTracker() if follows_jepsen else None
+        self._pending_values: dict[Any, Any] = {}
+
+    def convert(self, line: int, event: Event) -> Event:
+        """Raises `BadLine` if a completion's `value` differs from its invocation's, and a result there would be misread."""
+        process = event.get("process")
+        if self._keyed and process != NEMESIS:
+            take_key(line, event)
+        if process in NON_CLIENTS:
+            return event
+        if self._results is not None:
+            return self._results.add_result({"process": None, "type": None, "f": None, **event})
+        if not isinstance(process, int | str):
+            return event
+        if event.get("type") == "invoke":
+            self._pending_values[process] = event.get("value")
+        elif process in self._pending_values:
+            value = self._pending_values.pop(process)
+            is_changed = "value" in event and canonical(event["value"]) != canonical(value)
+            if is_changed and not fills_in(event.get("f"), value, event["value"]):
+                raise BadLine(
+                    line,
+                    f"an operation with the value {show(value)} completes with the value {show(event['value'])}: put the "
+                    "returned value in `result`",
+                )
         return event
-    return results.add_result({"process": None, "type": None, "f": None, **event})
-
-
-def reject_changed_value(line: int, event: Event, pending_values: dict[Any, Any]) -> None:
-    """Raise `BadLine` if a completion's `value` differs from its invocation's, since a result there would be misread."""
-    process = event.get("process")
-    if process in (NEMESIS, HARNESS) or not isinstance(process, int | str):
-        return
-    if event.get("type") == "invoke":
-        pending_values[process] = event.get("value")
-    elif process in pending_values:
-        value = pending_values.pop(process)
-        is_changed = "value" in event and canonical(event["value"]) != canonical(value)
-        if is_changed and not fills_in(event.get("f"), value, event["value"]):
-            raise BadLine(
-                line,
-                f"an operation with the value {show(value)} completes with the value {show(event['value'])}: put the "
-                "returned value in `result`",
-            )

@@ -13,7 +13,7 @@ from contextlib import suppress
 from itertools import chain, count
 from typing import Any, Literal
 
-from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
+from rashomon.harness.history.events import NON_CLIENTS, BadHistory, Event
 from rashomon.harness.history.formats.never import is_never
 from rashomon.harness.history.formats.text import MAX_TIME_NS, SECOND, BadLine, in_seconds
 from rashomon.harness.history.formats.times import NUMBER, TimeParser, origin_of_times, unit_divisor
@@ -40,7 +40,7 @@ def first_events(events: Iterator[Event]) -> Iterator[Event]:
     client_events = 0
     for event in events:
         yield event
-        client_events += event.get("process") not in (NEMESIS, HARNESS)
+        client_events += event.get("process") not in NON_CLIENTS
         if client_events == _SAMPLE_SIZE:
             return
 
@@ -64,7 +64,7 @@ class Timestamps:
     """
 
     def __init__(self, order: TimeOrder, sample: Sequence[Event] = (), are_transactions: bool = False) -> None:
-        clients = [event for event in sample if event.get("process") not in (NEMESIS, HARNESS)] or sample
+        clients = [event for event in sample if event.get("process") not in NON_CLIENTS] or sample
         self._first_time = next((event["time"] for event in clients if "time" in event), 0)
         times = [_unquoted(event["time"]) for event in clients if "time" in event and not self._never_completed(event)]
         self._must_be_sorted = order == "sorted"
@@ -121,7 +121,7 @@ class Timestamps:
             raise BadHistory(f"process {show(process)} is neither a number nor a name")
         event["index"] = position
         written = event.get("time", _NO_TIME)
-        is_client = process not in (NEMESIS, HARNESS)
+        is_client = process not in NON_CLIENTS
         if self.has_times is (written is _NO_TIME) and self._order == "sorted" and is_client:
             raise BadHistory(f"event {position} has {'no' if self.has_times else 'a'} time, unlike those before it")
         if not self.has_times:

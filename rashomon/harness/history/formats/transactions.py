@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain, islice
 from typing import Any, Protocol, TypeVar
 
-from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
+from rashomon.harness.history.events import NON_CLIENTS, BadHistory, Event
 from rashomon.harness.history.formats.jepsen import is_keyed_transaction, is_transaction
 from rashomon.harness.history.formats.results import is_error_result
 from rashomon.harness.history.formats.rows import find_field, has_steps_column
@@ -123,7 +123,7 @@ def with_results(events: Iterable[Event]) -> Iterator[Event]:
     for event in events:
         kind = event.get("type")
         event["f"] = TXN  # only the steps matter, and a completion may name a different function than its invocation
-        if kind in ("invoke", "ok") and event["process"] not in (NEMESIS, HARNESS):
+        if kind in ("invoke", "ok") and event["process"] not in NON_CLIENTS:
             steps = event.get("value")
             if kind == "ok":
                 steps = event["result"] = steps if event.get("result") is None else event["result"]
@@ -141,7 +141,7 @@ def with_invocations(events: Iterable[Event]) -> Iterator[Event]:
             pending.add(process)
         elif process in pending:
             pending.remove(process)
-        elif process not in (NEMESIS, HARNESS):
+        elif process not in NON_CLIENTS:
             yield {**event, "type": "invoke"}
         yield event
 

@@ -23,7 +23,7 @@ from typing import Any, TextIO
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import atomic_file
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.events import HARNESS, NEMESIS, NON_CLIENTS, Event
 from rashomon.harness.history.formats import edn
 from rashomon.harness.history.formats.jepsen import KEYED, RESULT_ENTRY, RETURNING, is_transaction
 from rashomon.harness.history.formats.table import write_csv
@@ -145,7 +145,7 @@ def _has_several_keys(events: Iterable[Event], waiting: TextIO) -> tuple[bool, I
     keys: set[Hashable] = set()
     for event in rest:
         waiting.write(f"{json.dumps(event)}\n")
-        if event["process"] not in (NEMESIS, HARNESS):
+        if event["process"] not in NON_CLIENTS:
             keys.add(canonical(event.get("key", "")))
             if len(keys) > 1:
                 break
@@ -213,7 +213,7 @@ def _write_log(events: Iterable[Event], file: TextIO) -> None:
 def _write_porcupine(events: Iterable[Event], file: TextIO) -> None:
     processes = _ProcessNames(_is_number)
     for event in events:
-        if event["process"] in (NEMESIS, HARNESS):
+        if event["process"] in NON_CLIENTS:
             continue
         kind, f, value, result = event["type"], event["f"], event.get("value"), event.get("result")
         where = f"event {event.get('index')} can't be written to a key-value log of Porcupine: it supports"
