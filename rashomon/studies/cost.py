@@ -26,6 +26,7 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.history.deliveries import is_send_between_replicas
 from rashomon.harness.history.operations import TRANSACTION, pair_events
 from rashomon.harness.spec.run import (
     ClientsSpec,
@@ -241,8 +242,8 @@ def _find_leader(spec: RunSpec) -> str:
 
 def _count_messages(simulated: SimulationResult) -> Counter[str]:
     """Count the messages that replicas sent to each other during the measured part of a run, by type."""
-    sent = (step for step in simulated.trace or [] if step["what"] == "send" and 0 <= step["time"] < _END_SECONDS * 1e9)
-    return Counter(step["message"]["type"] for step in sent if "client" not in (step["replica"], step.get("peer")))
+    sent = filter(is_send_between_replicas, simulated.trace or [])
+    return Counter(step["message"]["type"] for step in sent if 0 <= step["time"] < _END_SECONDS * 1e9)
 
 
 def _milliseconds(simulated: SimulationResult, name: str) -> float:

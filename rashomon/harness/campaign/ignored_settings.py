@@ -35,6 +35,10 @@ OPTIONS_FOR_ONE_MESSAGE = ("from", "to", "connection")
 """The options that matter to a fault that loses only one message, at a step of a request."""
 
 
+SettingName = tuple[KeyPath, str, str]
+"""The place of a setting in the file, its owner and its key."""
+
+
 class IgnoredSetting(NamedTuple):
     """A key of a campaign that has no effect in a case."""
 
@@ -56,10 +60,10 @@ class SettingEffects:
     """Counts the cases of a campaign in which each setting has no effect."""
 
     def __init__(self) -> None:
-        self.ignored: dict[tuple[KeyPath, str, str], IgnoredSetting] = {}
+        self.ignored: dict[SettingName, IgnoredSetting] = {}
         """The settings that have no effect in at least one case. Their places are paths in the file."""
         self._cases_by_place: Counter[KeyPath] = Counter()
-        self._ignoring_cases: Counter[tuple[KeyPath, str, str]] = Counter()
+        self._ignoring_cases: Counter[SettingName] = Counter()
 
     def add_case(
         self, in_file: Callable[[KeyPath], KeyPath], places: Iterable[KeyPath], ignored: Iterable[IgnoredSetting]
@@ -71,7 +75,7 @@ class SettingEffects:
         for name, setting in settings.items():
             self.ignored.setdefault(name, setting._replace(place=name[0]))
 
-    def useless(self) -> set[tuple[KeyPath, str, str]]:
+    def useless(self) -> set[SettingName]:
         """Return the keys of `ignored` for the settings that have no effect in any case."""
 
         def cases_with(place: KeyPath) -> int:

@@ -67,9 +67,10 @@ from rashomon.harness.campaign.locate import (
     DESCRIPTION_KEYS,
     locate_systems,
 )
-from rashomon.harness.campaign.misplaced_limits import limit_advice, reject_misplaced_limits
 from rashomon.harness.campaign.unsent_operations import check_operation_names
 from rashomon.harness.campaign.validate import leaderless_systems
+from rashomon.harness.checkers.run.availability import Availability
+from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.sources import is_description_path, source_of
 from rashomon.harness.spec.run import (
@@ -78,7 +79,15 @@ from rashomon.harness.spec.run import (
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external_loader import reject_ignored_keys
 from rashomon.harness.systems.http.document import DescriptionDocument
-from rashomon.harness.yaml_document import Document, DocumentError, KeyPath, explain, read_document, to_list
+from rashomon.harness.yaml_document import (
+    Document,
+    DocumentError,
+    KeyPath,
+    explain,
+    read_document,
+    to_list,
+    validation_error,
+)
 from rashomon.node.registry import unknown_name
 from rashomon.secrets.set_up import STORED_SECRET, key_with_secret
 
@@ -89,6 +98,16 @@ LATEST = "latest"
 SEARCH_STATE = "explore-real.json"
 """The file of a search on real replicas, next to which it saves a campaign for each finding."""
 _REPLICAS_OF_DESCRIPTION = 3
+_EXAMPLES_BY_PATTERN = {
+    "failover": "failover_seconds: 3",
+    "(msgs|messages).per.op": "msgs_per_op: 30",
+    "stable.latenc": "stable_latency_median_ms: 400, stable_latency_max_ms: 600",
+    "outage|unavailab|downtime": "outage_seconds: 5",
+    r"p\d\d|(^|_)latency_|max_latency": "p95_ms: 200",
+    "success": "success_rate: 0.9",
+    "replicas_recover": "all_replicas_recover: true",
+    "^(limits?|slos?|slas?|availability|requires|required|requirements?)$": "failover_seconds: 3, outage_seconds: 5",
+}
 
 
 class _File(BaseModel):
@@ -396,3 +415,32 @@ def _place_in_file(own_keys: Mapping[str, Any], number: int, system_number: int,
     if key_path[:2] == ("systems", 0):
         key_path = ("systems", system_number, *key_path[2:])
     return ("cases", number, *key_path) if key_path and key_path[0] in own_keys else key_path
+
+
+def limit_advice(key: object) -> str | None:
+    """Return a message that points to `require` if an unknown key looks like a limit, or else None."""
+    for pattern, example in _EXAMPLES_BY_PATTERN.items():
+        if re.search(pattern, str(key).lower()):
+            return f"unknown key {key!r}: limits belong under the case's key `require`, as in `require: {{{example}}}`"
+    return None
+
+
+def reject_misplaced_limits(entry: Mapping[str, Any]) -> None:
+    """Raise a validation error if a campaign entry has a limit anywhere but under `require`."""
+    for *parents, key in _keys_outside_require(entry):
+        if advice := limit_advice(key):
+            raise validation_error(advice, *parents, key)
+    checks = entry.get("checks")
+    if isinstance(checks, dict) and "require" in checks:
+        raise validation_error("`require` belongs next to `checks`, not inside it", "checks", "require")
+
+
+def _keys_outside_require(entry: Mapping[str, Any]) -> Iterator[KeyPath]:
+    """Yield the paths of the keys in the places where users look for limits. Their own checkers' options are skipped."""
+    places: list[KeyPath] = [(), ("checks",), ("clients",), ("expect",)]
+    places += [("checks", "options", checker) for checker in (Availability.name, REQUIREMENTS)]
+    for place in places:
+        value: Any = entry
+        for step in place:
+            value = value.get(step) if isinstance(value, dict) else None
+        yield from ((*place, key) for key in (value if isinstance(value, dict) else ()))

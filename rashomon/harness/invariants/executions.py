@@ -79,8 +79,7 @@ class _MachineWatcher:
             del self._pending_effects[next(iter(self._pending_effects))]
 
     def on_effect(self, effect: Any) -> None:
-        own = self._pending_effects.pop(id(effect), None)
-        if own is not None:
+        if own := self._pending_effects.pop(id(effect), None):
             _, operation, encoded = own
             self._execution_counts[encoded] += 1
             self._executions.check(self._replica, operation, encoded, self._execution_counts[encoded])

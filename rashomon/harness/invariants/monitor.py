@@ -32,6 +32,9 @@ RecordedAction = tuple[str, str, Any, Any]
 Records and messages may be given either as JSON or as decoded values.
 """
 
+_RequestId = tuple[str, int]
+"""A client, and the sequence number of its request."""
+
 ONE_RESULT = "a request has one result for ever"
 REJECTED = "a request that was refused is never executed"
 RECOVERED = "after a restart the state is what it was"
@@ -74,8 +77,7 @@ class InvariantMonitor:
             None if model is None else ModelVerifier(model),
             self.clocks,
         )
-        self._guard = None if is_builtin(declared) else GuardedInvariants(declared, context)
-        self.invariants = self._guard or declared(context)
+        self.invariants = declared(context) if is_builtin(declared) else GuardedInvariants(declared, context)
         if model is None:
             checker.remark = f"{machine.name} has no model, so replicas were only compared with each other"
         self.checks_records = declared is not Invariants
@@ -100,15 +102,15 @@ class InvariantMonitor:
         self.unreadable = 0
         """The number of records and messages that the invariants could not read because of an unexpected format."""
         self._is_query = machine.is_query
-        self._results: dict[tuple[str, int], tuple[Any, str]] = {}
+        self._results: dict[_RequestId, tuple[Any, str]] = {}
         """The result of each write request, with the first replica that returned it, by `(client, sequence)`."""
-        self._pending_attempts: Counter[tuple[str, int]] = Counter()
+        self._pending_attempts: Counter[_RequestId] = Counter()
         """The number of attempts of each request that have been sent and have no outcome yet."""
-        self._undecided: set[tuple[str, int]] = set()
+        self._undecided: set[_RequestId] = set()
         """The requests for which at least one attempt ended with `ok` or an unknown outcome, so they may have been
         executed.
         """
-        self._rejected: dict[tuple[str, int], tuple[str, str]] = {}
+        self._rejected: dict[_RequestId, tuple[str, str]] = {}
         """The replica that rejected each request with `fail`, and the error that it gave."""
         self._stopped: dict[str, tuple[Status, Any]] = {}
         """The last status and client table of each stopped replica whose state was fully durable and applied."""
@@ -127,8 +129,8 @@ class InvariantMonitor:
 
     def raise_if_buggy(self) -> None:
         """Raise `InvariantsBug` if a user's invariants have raised an exception. Call this before using any result."""
-        if self._guard is not None and self._guard.bug is not None:
-            raise self._guard.bug
+        if isinstance(self.invariants, GuardedInvariants) and self.invariants.bug is not None:
+            raise self.invariants.bug
 
     def start(self, time_ns: int, replica: str, records: Sequence[Record]) -> None:
         """Notify the invariants that a replica is starting with these records in its journal."""

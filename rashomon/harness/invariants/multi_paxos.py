@@ -70,7 +70,7 @@ class MultiPaxosInvariants(LogInvariants):
         self.owners: dict[Ballot, tuple[str, int]] = {}
         """The replica that uses each ballot as leader or candidate, with the replica's incarnation number."""
         self.incarnations = dict.fromkeys(self.replicas, 0)
-        self.proposed: dict[Ballot, set[int]] = {}
+        self.proposed: dict[Ballot, set[int]] = defaultdict(set)
         """The slots whose proposal has already been checked, for each ballot."""
         self._first_members = frozenset(self.first_members)
         self.later_members: list[tuple[int, frozenset[str]]] = []
@@ -109,16 +109,13 @@ class MultiPaxosInvariants(LogInvariants):
     def _read_journal(self, replica: str, records: Sequence[Record]) -> Acceptor:
         acceptor = self.acceptors[replica] = Acceptor()
         for record in records:
-            match record["type"]:
-                case "snapshot":
-                    acceptor.applied = record["applied"]
-                    self._check_snapshot(replica, record)
-                case "promise":
-                    acceptor.promised = max(acceptor.promised, as_ballot(record["ballot"]))
-                case "accepted":
-                    ballot = as_ballot(record["ballot"])
-                    acceptor.promised = max(acceptor.promised, ballot)
-                    self._accept(replica, acceptor, ballot, record["slot"], record["decree"])
+            if record["type"] == "snapshot":
+                acceptor.applied = record["applied"]
+                self._check_snapshot(replica, record)
+            elif record["type"] in ("promise", "accepted"):
+                acceptor.promised = max(acceptor.promised, as_ballot(record["ballot"]))
+            if record["type"] == "accepted":
+                self._accept(replica, record)
         return acceptor
 
     def on_record(self, replica: str, record: Record) -> None:
@@ -138,10 +135,11 @@ class MultiPaxosInvariants(LogInvariants):
         else:
             acceptor.promised = ballot
         if kind == "accepted":
-            self._accept(replica, acceptor, ballot, record["slot"], record["decree"])
+            self._accept(replica, record)
 
-    def _accept(self, replica: str, acceptor: Acceptor, ballot: Ballot, slot: int, decree: Decree) -> None:
-        acceptor.accepted[slot] = (ballot, decree)
+    def _accept(self, replica: str, record: Record) -> None:
+        ballot, slot, decree = as_ballot(record["ballot"]), record["slot"], record["decree"]
+        self.acceptors[replica].accepted[slot] = (ballot, decree)
         ballots = self.votes[slot]
         vote = ballots.get(ballot)
         if vote is None:
@@ -238,10 +236,9 @@ class MultiPaxosInvariants(LogInvariants):
         if message["commit"] > self.decided:
             self._report_undecided(replica, message["commit"])
         ballot = as_ballot(message["ballot"])
-        checked_slots = self.proposed.get(ballot)
-        if checked_slots is None:
-            checked_slots = self.proposed[ballot] = set()
+        if ballot not in self.proposed:
             self._check_owner(replica, ballot)
+        checked_slots = self.proposed[ballot]
         for slot, decree in message["entries"]:
             if slot not in checked_slots:
                 checked_slots.add(slot)

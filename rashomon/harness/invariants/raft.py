@@ -184,7 +184,8 @@ class RaftInvariants(LogInvariants):
                 self.violated(
                     ONE_ENTRY,
                     f"{known[2]} and {replica} had different entries with the same index and term.\n"
-                    f"{known[2]} had {describe(known[0], 'entry')} at index {index}.\n{replica} had {describe(entry, 'entry')}.",
+                    f"{known[2]} had {describe(known[0], 'entry')} at index {index}.\n"
+                    f"{replica} had {describe(entry, 'entry')}.",
                     known[2],
                     replica,
                 )

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
@@ -178,9 +178,9 @@ class ReplicaReader(ClientProcess):
         super().__init__(context, process, moves=False)
         self.selector = ReplicaSelector(context.replicas, 0, False, rng_for(context.seed, "backoff", process))
         self.succeeded: list[FinalOperation] = []
-        self._pending: dict[str, deque[FinalOperation]] = {}
+        self._pending: dict[str, deque[FinalOperation]] = defaultdict(deque)
         for final in operations:
-            self._pending.setdefault(final.replica, deque()).append(final)
+            self._pending[final.replica].append(final)
         self._responsive = set(responsive)
         self._until = context.now() + timeout_seconds
 

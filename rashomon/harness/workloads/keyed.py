@@ -142,13 +142,15 @@ class KeyedWorkload(Workload):
     """
     takes_null: ClassVar[bool] = False
     """Whether the workload may write null as an ordinary value."""
+    final_function: ClassVar[str] = "read"
+    """The function of the default `final_operation`."""
     has_unique_values = True
     Options = KeyedOptions
     options: KeyedOptions
 
     def final_operation(self, key: str) -> Operation:
         """Return the operation that reads the remaining state of `key` at the end of the run."""
-        return {"f": "read", "key": key, "value": None}
+        return {"f": self.final_function, "key": key, "value": None}
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         # Each pass reads all keys, through a different replica than the previous pass. Reads of one key are thus far

@@ -41,6 +41,7 @@ class Mailbox(KeyedWorkload):
     summary = "Clients send mail and mark it as read; messages must never be lost, but read marks may be."
     key_prefix = "m"
     processes_per_epoch = 1
+    final_function = "list"
     machine = "mailbox"
     operation_needs = {"send": SENDS_KEY, "mark": SENDS_KEY, "list": RETURNS_RESULT}
     model = "mailbox"
@@ -75,6 +76,3 @@ class Mailbox(KeyedWorkload):
 
     def planned_part(self, operation: Operation) -> Any:
         return (operation["key"], operation["value"] if operation["f"] == "send" else None)
-
-    def final_operation(self, key: str) -> Operation:
-        return {"f": "list", "key": key, "value": None}

@@ -78,6 +78,7 @@ class Queue(KeyedWorkload):
     name = "queue"
     summary = "Clients enqueue unique values into FIFO queues and dequeue them."
     key_prefix = "q"
+    final_function = "dequeue"
     machine = "queue"
     operation_needs = {
         "enqueue": OperationNeeds(("key", "value"), optional=("key",)),
@@ -139,6 +140,3 @@ class Queue(KeyedWorkload):
 
     def has_more(self, final_operation: Operation, result: Any) -> bool:
         return result is not None
-
-    def final_operation(self, key: str) -> Operation:
-        return {"f": "dequeue", "key": key, "value": None}

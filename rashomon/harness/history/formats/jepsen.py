@@ -27,6 +27,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -44,6 +45,9 @@ from rashomon.harness.history.operations import (
     fills_in,
 )
 from rashomon.harness.history.values import canonical, show
+
+NumberedEvents = Iterator[tuple[int, Event]]
+"""The events of a file, each with the number of the line on which it ends."""
 
 RETURNING = frozenset({"read", "get", "dequeue", "pop", "contains", "echo", "generate"})
 """Functions whose result is the value of the completion, even if it equals the value of the invocation."""
@@ -170,7 +174,7 @@ def _is_echo_response(value: Any) -> bool:
     return isinstance(value, dict) and value.get("type") == "echo_ok"
 
 
-def read_edn(path: Path) -> Iterator[tuple[int, Event]]:
+def read_edn(path: Path) -> NumberedEvents:
     """Yield the line number and event for each entry of a file of Jepsen operation maps or log lines."""
     events, log = raw_events(path), path.with_name("history.txt")
     if path.name == "history.edn" and log.is_file():
@@ -178,7 +182,7 @@ def read_edn(path: Path) -> Iterator[tuple[int, Event]]:
     return _with_results(events, keyed=False)
 
 
-def _with_logged_polls(events: Iterator[tuple[int, Event]], log: Path) -> Iterator[tuple[int, Event]]:
+def _with_logged_polls(events: NumberedEvents, log: Path) -> NumberedEvents:
     """Take the responses to polls that `history.edn` lacks from the same events in the `history.txt` next to it.
 
     Maelstrom's `history.edn` has no responses for the final polls, and only `history.edn` marks these polls as final.
@@ -193,12 +197,12 @@ def _with_logged_polls(events: Iterator[tuple[int, Event]], log: Path) -> Iterat
         yield line, event
 
 
-def read_keyed_edn(path: Path) -> Iterator[tuple[int, Event]]:
+def read_keyed_edn(path: Path) -> NumberedEvents:
     """Yield the line number and event for each entry of a Jepsen history whose values are `[key value]` pairs."""
     return _with_results(raw_events(path), keyed=True)
 
 
-def read_log(path: Path) -> Iterator[tuple[int, Event]]:
+def read_log(path: Path) -> NumberedEvents:
     """Yield the line number and event for each operation in a Jepsen log, detecting whether values have keys."""
     keyed = has_keys(log_events(path))
     if keyed is None:
@@ -206,7 +210,7 @@ def read_log(path: Path) -> Iterator[tuple[int, Event]]:
     return _with_results(log_events(path), keyed)
 
 
-def raw_events(path: Path, required: Sequence[str] = _REQUIRED) -> Iterator[tuple[int, Event]]:
+def raw_events(path: Path, required: Sequence[str] = _REQUIRED) -> NumberedEvents:
     """Yield the events of a Jepsen history unconverted, so that the `value` of a completion is still its result.
 
     `required` names the entries that every operation map must have.
@@ -225,7 +229,7 @@ def is_log(lines: list[str]) -> bool:
     return any(_MESSAGE.match(line) or _LOG_LINE.match(line) for line in lines)
 
 
-def _with_results(events: Iterator[tuple[int, Event]], keyed: bool) -> Iterator[tuple[int, Event]]:
+def _with_results(events: NumberedEvents, keyed: bool) -> NumberedEvents:
     results = ResultTracker()
     for line, event in events:
         if event["process"] != NEMESIS:
@@ -307,7 +311,7 @@ def has_keys(events: Iterable[tuple[int, Event]]) -> bool | None:
     return True if kinds == {False} and seems_keyed else None
 
 
-def map_events(path: Path, required: Sequence[str] = _REQUIRED) -> Iterator[tuple[int, Event]]:
+def map_events(path: Path, required: Sequence[str] = _REQUIRED) -> NumberedEvents:
     """Yield the operation maps of an EDN file as unconverted events, in which a completion's `value` is its result."""
     with open_text(path) as file:
         for line, item in edn.read_items(file):
@@ -345,9 +349,9 @@ def is_results_file(path: Path) -> bool:
     return False
 
 
-def log_events(path: Path) -> Iterator[tuple[int, Event]]:
+def log_events(path: Path) -> NumberedEvents:
     """Yield the operations of a Jepsen log as unconverted events, in which a completion's `value` is its result."""
-    values: dict[str, Any] = {}
+    parse_value = lru_cache(_CACHE_SIZE)(edn.loads)
     operations = others = 0
     for number, line in numbered_lines(path):
         match = _LOG_LINE.match(line.rstrip("\r\n"))
@@ -367,11 +371,9 @@ def log_events(path: Path) -> Iterator[tuple[int, Event]]:
         if kind == "info" or not text.strip():
             text, error = "nil", error or text
         try:
-            value = values[text] if text in values else edn.loads(text)
+            value = parse_value(text)
         except BadLine as problem:
             raise BadLine(number, f"cannot read the value: {problem}") from problem
-        if len(values) < _CACHE_SIZE:
-            values[text] = value
         event: Event = {"process": _process(process), "type": kind, "f": f, "value": value}
         if kind == "ok" and not rest:
             del event["value"]

@@ -76,7 +76,7 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpe
             may_have_gaps = rows.are_transactions and event.get("f") not in _FUNCTIONS_OF_RUNS
             if not has_intervals and not rows.are_transactions:
                 keyed = has_keys(json_objects(path)) is True
-                converter = EventConverter(keyed, keyed or _has_results_as_values(path))
+                converter = EventConverter(keyed, keyed or has_results_as_values(_readable_events(path)))
         if has_intervals:
             yield number, rows.operation(event, number)
             continue
@@ -89,12 +89,9 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpe
         yield number, converter.convert(number, event) if converter else event
 
 
-def _has_results_as_values(path: Path) -> bool:
-    def readable_events() -> Iterator[Event]:
-        with suppress(BadLine):  # the error is raised again when the line is read
-            yield from (event for _, event in json_objects(path))
-
-    return has_results_as_values(readable_events())
+def _readable_events(path: Path) -> Iterator[Event]:
+    with suppress(BadLine):  # the error is raised again when the line is read
+        yield from (event for _, event in json_objects(path))
 
 
 def json_objects(path: Path) -> Iterator[tuple[int, dict[str, Any]]]:

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.formats import edn
-from rashomon.harness.history.formats.jepsen import ResultTracker
+from rashomon.harness.history.formats.jepsen import NumberedEvents, ResultTracker
 from rashomon.harness.history.formats.jsonl import json_objects
 from rashomon.harness.history.formats.never import is_never
 from rashomon.harness.history.formats.rows import make_operation
@@ -77,7 +77,7 @@ def is_porcupine_log(path: Path) -> bool:
     return not first or re.match(r"\s*\{\s*:", first) is not None
 
 
-def _read_log(path: Path) -> Iterator[tuple[int, Event]]:
+def _read_log(path: Path) -> NumberedEvents:
     results = ResultTracker()
     parse_key = cache(edn.loads)
     for number, line in numbered_lines(path):
@@ -93,7 +93,7 @@ def _read_log(path: Path) -> Iterator[tuple[int, Event]]:
         yield number, results.add_result(event)
 
 
-def _read_events(path: Path) -> Iterator[tuple[int, Event]]:
+def _read_events(path: Path) -> NumberedEvents:
     results = ResultTracker()
     pending_by_id: dict[int, _PendingCall] = {}
     busy_processes: set[int] = set()

@@ -14,7 +14,7 @@ import re
 from collections import Counter
 from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.formats.never import is_never
@@ -39,6 +39,7 @@ from rashomon.harness.history.operations import (
     TXN,
     AnonymousProcess,
     HistoryOperation,
+    Outcome,
     PairedOperations,
 )
 from rashomon.harness.history.values import PLAIN_TYPES, json_value, show, whole_number
@@ -300,7 +301,7 @@ class Rows:
         """Return the function of a row. In a history of transactions it defaults to `txn`."""
         return f or TXN if self.are_transactions else f
 
-    def outcome(self, word: object, has_returned: bool, has_error: bool, line: int) -> Literal["ok", "info", "fail"]:
+    def outcome(self, word: object, has_returned: bool, has_error: bool, line: int) -> Outcome:
         """Return a row's outcome like `find_outcome`, but also accept words such as `aborted` as `fail` for a transaction."""
         if self.are_transactions and str(word).strip().lstrip(":").casefold() in _ROLLED_BACK:
             return "fail"
@@ -396,7 +397,7 @@ def is_final_mark(mark: object, line: int) -> bool:
     return word == "true"
 
 
-def find_outcome(word: object, has_returned: bool, has_error: bool, line: int) -> Literal["ok", "info", "fail"]:
+def find_outcome(word: object, has_returned: bool, has_error: bool, line: int) -> Outcome:
     """Determine the outcome of a row: `ok`, `info` or `fail`. `word` is the row's `type`, which may be empty.
 
     An operation with an error has an unknown outcome unless its type is `fail`. Raises `BadLine` if the word is

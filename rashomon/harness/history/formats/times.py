@@ -7,6 +7,7 @@ import re
 from calendar import timegm
 from datetime import datetime, timedelta
 from decimal import Decimal
+from itertools import count
 from typing import Any
 
 from rashomon.harness.history.formats.text import SECOND, BadLine
@@ -42,8 +43,8 @@ class TimeParser:
     def __init__(self) -> None:
         self.form = ""
         """How the history writes its times, such as `a number` or `a date with a time zone`. Empty before the first row."""
-        self._untimed_count = 0
-        """The number of rows without times so far. Only transactions may lack them."""
+        self._synthetic_times = count(0, SECOND)
+        """The times for rows that have none. Only transactions may lack them."""
 
     @property
     def has_times(self) -> bool:
@@ -60,8 +61,7 @@ class TimeParser:
                 "this row has no `call` and `return` times, but earlier rows do: give times in all rows or in none",
             )
         self.form = _UNTIMED
-        self._untimed_count += 1
-        return (self._untimed_count - 1) * SECOND
+        return next(self._synthetic_times)
 
     def nanoseconds(self, time: Any, unit: int, name: str, number: int) -> int:
         """Convert a time, given as a date or as a multiple of `unit` nanoseconds, to nanoseconds. Raises `BadLine` if

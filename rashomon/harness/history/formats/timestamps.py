@@ -15,7 +15,7 @@ from typing import Any, Literal
 
 from rashomon.harness.history.events import NON_CLIENTS, BadHistory, Event
 from rashomon.harness.history.formats.never import is_never
-from rashomon.harness.history.formats.text import MAX_TIME_NS, SECOND, BadLine, in_seconds
+from rashomon.harness.history.formats.text import MAX_TIME_NS, SECOND, in_seconds
 from rashomon.harness.history.formats.times import NUMBER, TimeParser, origin_of_times, unit_divisor
 from rashomon.harness.history.operations import describe_decreasing_time
 from rashomon.harness.history.values import show
@@ -101,7 +101,7 @@ class Timestamps:
         parsed = []
         for time in times:
             with suppress(BadHistory):  # the error is raised again when the event is processed
-                parsed.append(self._nanoseconds(time, 0))
+                parsed.append(self._nanoseconds(time))
         start = min(parsed, default=0)
         if parsed and not self._are_nanoseconds:
             self._divisor = unit_divisor(start, max(parsed)) if self._parser.form == NUMBER else 1
@@ -134,51 +134,48 @@ class Timestamps:
         elif written is _NO_TIME or self._order == "any":
             time = self._latest = max(self._latest, written) if type(written) is int else self._latest
         elif is_client:
-            time = self._time_of_client(process, event.get("type") == "invoke", written, position)
+            try:
+                time = self._time_of_client(process, event.get("type") == "invoke", written)
+            except BadHistory as error:
+                raise BadHistory(f"event {position}: {error}") from error
         else:
-            time = self._time_of_nemesis(written, position)
+            time = self._time_of_nemesis(written)
         event["time"] = time - self._origin if time > self._origin else 0
         return event
 
-    def _time_of_client(self, process: int | str, is_invocation: bool, written: Any, position: int) -> int:
-        time = written if type(written) is int and self._are_nanoseconds else self._nanoseconds(written, position)
+    def _time_of_client(self, process: int | str, is_invocation: bool, written: Any) -> int:
+        time = written if type(written) is int and self._are_nanoseconds else self._nanoseconds(written)
         if time < 0 and self._origin >= 0:
-            raise BadHistory(f"event {position}: time {show(written)} is negative")
+            raise BadHistory(f"time {show(written)} is negative")
         if time > MAX_TIME_NS:
-            raise BadHistory(f"event {position}: the time {in_seconds(time)} is too large")
+            raise BadHistory(f"the time {in_seconds(time)} is too large")
         if self._has_only_completions:
             previous, previous_as_written = self._last_by_process.get(process, (time, written))
             if time < previous:
-                raise BadHistory(f"event {position}: {describe_decreasing_time(written, previous_as_written)}")
+                raise BadHistory(describe_decreasing_time(written, previous_as_written))
             self._last_by_process[process] = time, written
             self._latest = time
             return time
         earliest = self._latest if self._order == "sorted" else self._earliest_after_swap(process, is_invocation, time)
         if time < earliest:
-            raise BadHistory(f"event {position}: {describe_decreasing_time(written, self._latest_as_written)}")
+            raise BadHistory(describe_decreasing_time(written, self._latest_as_written))
         if time >= self._latest:
             self._latest, self._latest_as_written = time, written
         return self._latest
 
-    def _time_of_nemesis(self, written: Any, position: int) -> int:
+    def _time_of_nemesis(self, written: Any) -> int:
         """Return the time of an event of the nemesis or the harness. No verdict depends on it, so it is never rejected."""
         with suppress(BadHistory):
-            time = self._nanoseconds(written, position)
+            time = self._nanoseconds(written)
             if self._latest < time <= MAX_TIME_NS:
                 return time
         return self._latest
 
-    def _nanoseconds(self, written: Any, position: int) -> int:
-        try:
-            time = _unquoted(written)
-            if self._are_nanoseconds:
-                self._parser.expect_form(NUMBER, position, time)
-            return (
-                self._parser.nanoseconds(time, 1 if self._are_nanoseconds else SECOND, "time", position)
-                // self._divisor
-            )
-        except BadLine as error:
-            raise BadHistory(f"event {position}: {error}") from error
+    def _nanoseconds(self, written: Any) -> int:
+        time = _unquoted(written)
+        if self._are_nanoseconds:
+            self._parser.expect_form(NUMBER, 0, time)
+        return self._parser.nanoseconds(time, 1 if self._are_nanoseconds else SECOND, "time", 0) // self._divisor
 
     def _earliest_after_swap(self, process: int | str, is_invocation: bool, time: int) -> int:
         """Record an event, and return the earliest timestamp that the event could have if it was merely logged late.

@@ -131,26 +131,18 @@ def _write_jsonl(events: Iterable[Event], file: TextIO) -> None:
 
 
 def _write_edn(events: Iterable[Event], file: TextIO) -> None:
-    with TemporaryFile("w+", encoding="utf-8") as waiting:
-        keyed, events = _has_several_keys(events, waiting)
-        _write_maps(events, keyed, file)
-
-
-def _has_several_keys(events: Iterable[Event], waiting: TextIO) -> tuple[bool, Iterator[Event]]:
-    """Return whether the clients use more than one key, and an iterator over all events.
-
-    The events that had to be consumed to find this out are buffered in the file `waiting`.
-    """
+    """Write operation maps. The events wait in a temporary file until it is known whether there are several keys."""
     rest = iter(events)
     keys: set[Hashable] = set()
-    for event in rest:
-        waiting.write(f"{json.dumps(event)}\n")
-        if event["process"] not in NON_CLIENTS:
-            keys.add(canonical(event.get("key", "")))
-            if len(keys) > 1:
-                break
-    waiting.seek(0)
-    return len(keys) > 1, chain(map(json.loads, waiting), rest)
+    with TemporaryFile("w+", encoding="utf-8") as waiting:
+        for event in rest:
+            waiting.write(f"{json.dumps(event)}\n")
+            if event["process"] not in NON_CLIENTS:
+                keys.add(canonical(event.get("key", "")))
+                if len(keys) > 1:
+                    break
+        waiting.seek(0)
+        _write_maps(chain(map(json.loads, waiting), rest), len(keys) > 1, file)
 
 
 def _write_maps(events: Iterable[Event], keyed: bool, file: TextIO) -> None:
