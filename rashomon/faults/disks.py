@@ -37,6 +37,8 @@ class DiskFault(Fault):
 
     Options = TargetOptions
     options: TargetOptions
+    symptom: ClassVar[str]
+    """What the affected disks do, as the end of a sentence in the evidence."""
     counter: ClassVar[str]
     """The field of `DiskCalls` that counts the system calls which this fault affects."""
     effect: ClassVar[str]
@@ -70,6 +72,9 @@ class DiskFault(Fault):
         self._claim(context, number, chosen.replicas)
         description = f"{self._severity()}on {chosen.description}"
         return Injection(self.name, number, chosen.replicas, description, roles=chosen.roles, details=details)
+
+    def verify(self, context: FaultContext, injection: Injection) -> Evidence:
+        return self._measure(context, injection, faulty=True).evidence(f"{{}} disks {self.symptom}")
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
         context.disks.release(injection.number)
@@ -158,6 +163,7 @@ class DiskSlow(DiskFault):
 
     name = "disk-slow"
     summary = "slows down every sync of a replica's disk"
+    symptom = "sync more slowly, as requested"
     counter, effect = "delayed_syncs", "syncs that were delayed"
     Options = DiskSlowOptions
     options: DiskSlowOptions
@@ -167,9 +173,6 @@ class DiskSlow(DiskFault):
         option_values={"target": EXPLORED_TARGETS, "slow_ms": (10, 100, 500)},
         trigger_seconds=(0.05, 1.0),
     )
-
-    def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        return self._measure(context, injection, faulty=True).evidence("{} disks sync more slowly, as requested")
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
         return self._measure(context, injection, faulty=False).evidence("{} disks sync as quickly as before")
@@ -224,11 +227,9 @@ class DiskFull(FatalDiskFault):
     name = "disk-full"
     summary = "fills a replica's disk, so that its writes fail; the replica may exit, and is restarted afterwards"
     outcome = "full"
+    symptom = "reject writes"
     counter, effect = "rejected_writes", "writes that failed with ENOSPC"
     traits = FaultTraits(category="crash", intercepts_disk_calls=True, option_values={"target": EXPLORED_TARGETS})
-
-    def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        return self._measure(context, injection, faulty=True).evidence("{} disks reject writes")
 
     def _disk(self) -> DiskState:
         return DiskState(full=True)
@@ -244,6 +245,7 @@ class SyncFails(FatalDiskFault):
     name = "sync-fails"
     summary = "makes a replica's syncs fail, and drops their data at the next kill; the replica may exit"
     outcome = "failed"
+    symptom = "fail to sync"
     counter, effect = "failed_syncs", "syncs that failed with EIO"
     traits = FaultTraits(
         category="crash",
@@ -252,9 +254,6 @@ class SyncFails(FatalDiskFault):
         option_values={"target": EXPLORED_TARGETS},
         trigger_seconds=(0.001, 1.0),
     )
-
-    def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        return self._measure(context, injection, faulty=True).evidence("{} disks fail to sync")
 
     def _disk(self) -> DiskState:
         return DiskState(sync_fails=True)

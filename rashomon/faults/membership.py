@@ -313,9 +313,7 @@ def _not_in(members: Sequence[str], replicas: Sequence[str]) -> list[str]:
 def _problem_of_leaving(context: FaultContext, replica: str, members: Sequence[str]) -> str | None:
     """Return an error message if no majority of the other members is up, and None if the replica can safely leave."""
     others = [member for member in members if member != replica]
-    states = dict(zip(others, in_parallel(context.cluster.state, others), strict=True))
-    up = [other for other in others if states[other] == "up"]
-    if 2 * len(up) > len(others):
+    if 2 * in_parallel(context.cluster.state, others).count("up") > len(others):
         return None
     return f"{replica} can't leave: no majority of the other members ({' '.join(others) or 'none'}) is up"
 

@@ -44,6 +44,11 @@ def in_parallel(function: Callable[[Item], Result], items: Sequence[Item]) -> li
     return [future.result() for future in futures]
 
 
+def results_by_item(function: Callable[[Item], Result], items: Sequence[Item]) -> dict[Item, Result]:
+    """Like `in_parallel`, but map each item to its result."""
+    return dict(zip(items, in_parallel(function, items), strict=True))
+
+
 def _run_sequentially(function: Callable[[Item], Result], items: Sequence[Item]) -> list[Result]:
     results: list[Result] = []
     first_error: Exception | None = None

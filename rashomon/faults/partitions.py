@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import permutations, product, starmap
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Condition, Link, Mode, Streams
@@ -37,14 +38,11 @@ _SHAPES_FOR_SERVICES = ("isolate", "one-way", "clients")
 
 def links_between(groups: Groups) -> set[Link]:
     """Return the links between replicas of different groups, in both directions."""
-    return {
-        Link(source, target)
-        for group in groups
-        for other in groups
-        if group is not other
-        for source in group
-        for target in other
-    }
+    return {Link(*ends) for pair in permutations(groups, 2) for ends in product(*pair)}
+
+
+def _links_among(replicas: Iterable[str]) -> set[Link]:
+    return set(starmap(Link, permutations(replicas, 2)))
 
 
 def split(replicas: Sequence[str]) -> tuple[list[str], list[str]]:
@@ -61,7 +59,8 @@ def split_off_third(replicas: Sequence[str]) -> tuple[list[str], list[str]]:
 
 def split_around_bridge(order: Sequence[str]) -> tuple[list[str], list[str], list[str]]:
     """Split the replicas into the first side, the bridge and the second side. The bridge is the first replica in `order`."""
-    return list(order[1 : (len(order) + 1) // 2]), [order[0]], list(order[(len(order) + 1) // 2 :])
+    first, second = split(order[1:])
+    return first, [order[0]], second
 
 
 def ring_neighbors(order: Sequence[str]) -> dict[str, set[str]]:
@@ -352,7 +351,7 @@ class Partition(Fault):
         if self.options.shape == "clients":
             other_links = {Link(CLIENT, replica) for replica in replicas} - set(injection.links)
         else:
-            between = links_between([[replica] for replica in replicas]) | set(services_of(context.cluster).links)
+            between = _links_among(replicas) | set(services_of(context.cluster).links)
             other_links = between - set(injection.links)
         others = measure_links(context, other_links, injection.number, lambda link: expect_ok(), faulty=False)
         evidence = cut.evidence("{} cut links let no ping through")
@@ -405,7 +404,7 @@ class Partition(Fault):
                 cut = {Link(CLIENT, replica) for replica in chosen.replicas}
                 return Cut(cut, chosen.replicas, f"cut off from {' '.join(chosen.replicas)}", chosen.note)
             if shape == "one-way":
-                links = links_between([[replica] for replica in replicas])
+                links = _links_among(replicas)
                 return self._one_way_cut(chosen.replicas, links)._replace(note=chosen.note)
             if shape == "partial":
                 backends = without_routers(context.cluster, replicas)
@@ -416,7 +415,7 @@ class Partition(Fault):
             return self._cut_between([*alone, rest], chosen.replicas, replicas)._replace(note=chosen.note)
         if shape == "ring":
             reached = ring_neighbors(order)
-            links = links_between([[replica] for replica in members])
+            links = _links_among(members)
             cut = {link for link in links if link.target not in reached[link.source]}
             return Cut(cut, members, f"around {' '.join(order)}")
         if shape == "bridge":

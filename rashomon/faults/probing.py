@@ -22,7 +22,7 @@ from rashomon.faults.claims import FaultActivity, combine_conditions
 from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, Ping
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Injection
-from rashomon.faults.parallel import in_parallel
+from rashomon.faults.parallel import in_parallel, results_by_item
 from rashomon.faults.ping_prediction import FAILURE_BY_MODE, dominates, ping_delay, possible_pings
 from rashomon.faults.real_disks import is_left_out
 from rashomon.faults.services import services_of
@@ -208,39 +208,37 @@ def _allow_for_other_faults(context: FaultContext, link: Link, injection: int, e
     return replace(expected, chance_outcomes=frozenset(outcomes))
 
 
+@dataclass
 class _LinkObstacles:
     """Finds the links that cannot be measured right now, because a replica is not up or another fault would interfere."""
 
-    def __init__(
-        self, context: FaultContext, injection: int, faulty: bool, expected: Mapping[Link, ExpectedPing]
-    ) -> None:
-        self._context = context
-        self._injection = injection
-        self._faulty = faulty
-        self._expected = expected
+    context: FaultContext
+    injection: int
+    faulty: bool
+    expected: Mapping[Link, ExpectedPing]
 
     def find(self, links: Sequence[Link]) -> dict[Link, str | None]:
         """Map each link to the reason why it cannot be measured right now, or to None if it can."""
         replicas = sorted({replica for link in links for replica in _ends(link)})
-        states = dict(zip(replicas, in_parallel(self._context.cluster.state, replicas), strict=True))
+        states = results_by_item(self.context.cluster.state, replicas)
         return {link: self._at_ends(link, states) or self._on_link(link) for link in links}
 
     def _at_ends(self, link: Link, states: Mapping[str, str]) -> str | None:
         for replica in _ends(link):
-            if reason := other_fault(self._context, replica):
+            if reason := other_fault(self.context, replica):
                 return reason
             if states[replica] != "up":
                 return f"{replica} is {states[replica]}"
         return None
 
     def _on_link(self, link: Link) -> str | None:
-        links = self._context.links
+        links = self.context.links
         activity = links.activity(link)
         if activity.changing:
             return f"another fault is changing {link}"
-        if self._faulty and self._injection not in activity.claimants:
+        if self.faulty and self.injection not in activity.claimants:
             return f"the fault on {link} has already been healed"
-        if self._faulty:
+        if self.faulty:
             in_effect = any(self._predict(link, links.state(link), busy=False))
             distinct = in_effect and not any(self._predict(link, self._competing_condition(link), busy=True))
         else:
@@ -249,13 +247,13 @@ class _LinkObstacles:
 
     def _competing_condition(self, link: Link) -> Condition:
         """Return the condition that results from the other faults, except for the faults that this fault dominates."""
-        claims = self._context.links.claims_on(link)
-        own = claims.pop(self._injection, CLEAR)
+        claims = self.context.links.claims_on(link)
+        own = claims.pop(self.injection, CLEAR)
         return combine_conditions(other for other in claims.values() if not dominates(own, other))
 
     def _predict(self, link: Link, condition: Condition, busy: bool) -> list[bool]:
         """Return whether each possible result of a ping meets the expectation."""
-        expected = self._expected[link]
+        expected = self.expected[link]
         return [expected.meets(ping) for ping in possible_pings(link, condition, expected.timeout_seconds, busy)]
 
 
@@ -283,8 +281,7 @@ def measure_replicas(
     measurements = Measurements(has_services=not {*services_of(context.cluster).others}.isdisjoint(replicas))
     measurable = []
     for replica in replicas:
-        reason = obstacle(replica)
-        if reason:
+        if reason := obstacle(replica):
             measurements.skipped.append(reason)
         else:
             measurable.append((replica, context.replicas.activity(replica)))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 from dataclasses import asdict, replace
-from functools import partial
 from typing import Any, ClassVar
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
@@ -14,7 +13,7 @@ from rashomon.faults.claims import ReplicaClaim
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.membership import rejoin
-from rashomon.faults.parallel import in_parallel
+from rashomon.faults.parallel import in_parallel, results_by_item
 from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites, StateChoice
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.real_disks import EVENT_FIELDS, real_disks_of
@@ -46,7 +45,7 @@ class ProcessFault(Fault):
         kills = self.claim == ReplicaClaim.DOWN  # a paused replica can still be killed
         avoided = [state for state in context.avoided_states if state == "down" or not kills]
         chosen = choose_targets(self.options.target, context.cluster, random, avoided)
-        states = dict(zip(chosen.replicas, in_parallel(context.cluster.state, chosen.replicas), strict=True))
+        states = results_by_item(context.cluster.state, chosen.replicas)
         context.replicas.claim(number, dict.fromkeys(chosen.replicas, self.claim))
         return Injection(
             self.name,
@@ -179,8 +178,7 @@ class Kill(ProcessFault):
             partial_writes = injection.details.get("partial_writes", NO_PARTIAL_WRITES)
             disks.begin_crash(injection.targets, written, injection.number, partial_writes)
         if self.options.power:
-            lost = in_parallel(context.cluster.lose_unsynced, injection.targets)
-            injection.details["lost_bytes"] = dict(zip(injection.targets, lost, strict=True))
+            injection.details["lost_bytes"] = results_by_item(context.cluster.lose_unsynced, injection.targets)
             if disks:
                 injection.details["lost_files"] = [row for name in injection.targets for row in disks.lost_files(name)]
         if disks:
@@ -295,10 +293,10 @@ class Wipe(ProcessFault):
         chosen = choose_targets(self.options.target, context.cluster, random)
         # Claim the replicas first, so that healing another fault does not restart them during the wipe.
         context.replicas.claim(number, dict.fromkeys(chosen.replicas, ReplicaClaim.MAY_CRASH))
-        wipe = partial(context.cluster.wipe, unnoticed=self.options.unnoticed)
-        results = in_parallel(wipe, chosen.replicas)
+        wiped = results_by_item(
+            lambda replica: asdict(context.cluster.wipe(replica, unnoticed=self.options.unnoticed)), chosen.replicas
+        )
         context.replicas.claim(number, dict.fromkeys(chosen.replicas, self.claim))
-        wiped = {replica: asdict(result) for replica, result in zip(chosen.replicas, results, strict=True)}
         return Injection(
             self.name, number, chosen.replicas, chosen.description, roles=chosen.roles, details={"wiped": wiped}
         )

@@ -89,14 +89,14 @@ class Promote(Fault):
         return None
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        cluster, operator = cast(RestartableCluster, context.cluster), _operator(context)
+        operator = _operator(context)
         if outsiders := operator.unfenced_outsiders:  # it may be the only standby with the newest writes
             raise ClusterError(f"nothing was promoted, because {outsiders[0]} has not rejoined")
         primary = _find_primary(context)
         standbys = [replica for replica in operator.data_replicas if replica != primary]
         if not any(map(operator.can_promote, standbys)):
             raise ClusterError(f"no standby of {primary} has a `promote` command")
-        roles = with_roles(cluster, [primary]).roles
+        roles = with_roles(context.cluster, [primary]).roles
         is_calm = self.options.after == "switchover" and not _is_disturbed(context, primary, standbys)
         _choose_standby(context, standbys, is_calm, tolerates_lag=True)  # a refusal should not cost the primary
         if self.options.after == "switchover":

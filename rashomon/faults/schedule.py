@@ -11,7 +11,8 @@ import hashlib
 import random
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import accumulate
 from typing import Any, Protocol, TypeVar
 
 INTERVAL_JITTER = 0.2
@@ -69,23 +70,19 @@ def plan_injections(streams: Sequence[StreamLike], duration_seconds: float, seed
         for injection in _injections_of(stream, name, duration_seconds, seed)
     ]
     unnumbered.sort(key=lambda injection: (injection.at_seconds, injection.seed))
-    return [PlannedInjection(**{**vars(injection), "number": number}) for number, injection in enumerate(unnumbered, 1)]
+    return [replace(injection, number=number) for number, injection in enumerate(unnumbered, 1)]
 
 
 def max_concurrent(planned: Sequence[PlannedInjection]) -> int:
     """Return the maximum number of injections that are active at the same time."""
     changes = [(injection.at_seconds, 1) for injection in planned]
     changes += [(injection.until_seconds, -1) for injection in planned]
-    active = peak = 0
-    for _, change in sorted(changes):
-        active += change
-        peak = max(peak, active)
-    return peak
+    return max(accumulate((change for _, change in sorted(changes)), initial=0))
 
 
 def subseed(seed: int, *names: object) -> int:
     """Derive an independent seed for the purpose that `names` identify. The result is the same on every machine."""
-    text = "/".join(str(part) for part in (seed, *names))
+    text = "/".join(map(str, (seed, *names)))
     return int.from_bytes(hashlib.sha256(text.encode()).digest()[:6])
 
 

@@ -14,7 +14,7 @@ from rashomon.faults.claims import ReplicaClaim
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
-from rashomon.faults.parallel import in_parallel
+from rashomon.faults.parallel import results_by_item
 from rashomon.faults.processes import measure_running
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
 from rashomon.faults.traits import FaultTraits
@@ -202,7 +202,7 @@ class ScriptFault(Fault):
             script, seconds = getattr(self.options, option), self.options.timeout_seconds
             return _scripts(context).run_on(replica, script, seconds, is_interruptible=is_interruptible)
 
-        return dict(zip(replicas, in_parallel(run, replicas), strict=True))
+        return results_by_item(run, replicas)
 
 
 def _scripts(context: FaultContext) -> ScriptRunner:

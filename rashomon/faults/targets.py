@@ -28,7 +28,7 @@ from pydantic import Field
 
 from rashomon.faults.cluster import CLIENT, SPARE, Cluster, term_sort_key
 from rashomon.faults.fault import FaultOptions, RunContext
-from rashomon.faults.parallel import in_parallel
+from rashomon.faults.parallel import results_by_item
 from rashomon.faults.services import NO_SERVICES, SERVICE_PREFIX, ServiceMap, services_of, targets_of
 
 TARGETS = {
@@ -368,8 +368,9 @@ def _statuses(cluster: Cluster, replicas: Sequence[str]) -> dict[str, Status]:
         reported = cluster.status(replica)
         return {**(reported or {}), AUXILIARY: True} if AUXILIARY in observed.get(replica, ()) else reported
 
-    responses = zip(replicas, in_parallel(status, replicas), strict=True)
-    return {replica: response for replica, response in responses if response is not None}
+    return {
+        replica: response for replica, response in results_by_item(status, replicas).items() if response is not None
+    }
 
 
 def _choose_by_role(

@@ -377,16 +377,15 @@ class ToxiproxyNetwork:
             if not health.responds:
                 if self._restart is None:
                     raise Unreachable(f"{health.problem}, and Rashomon has no way to restart the server")
-                self._call_restart(self._restart)
+                try:
+                    self._restart()
+                except Exception as error:
+                    raise NetworkError(
+                        f"the proxy server at {self._server.address} can't be restarted: {error}"
+                    ) from error
+                wait_for_server(self._host, self._port, RESTART_SECONDS)
             self._create_proxies()
         self._update(self._proxies)
-
-    def _call_restart(self, restart: Callable[[], None]) -> None:
-        try:
-            restart()
-        except Exception as error:
-            raise NetworkError(f"the proxy server at {self._server.address} can't be restarted: {error}") from error
-        wait_for_server(self._host, self._port, RESTART_SECONDS)
 
 
 def describe_server(response: Mapping[str, Any]) -> str:

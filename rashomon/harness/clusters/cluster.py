@@ -32,23 +32,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Literal, Protocol, Self, final, runtime_checkable
+from typing import Any, Protocol, Self, final, runtime_checkable
 
 from rashomon.faults.cluster import (
     CLIENT,
-    ClockReading,
     ClusterError,
-    DeliveryStats,
     DiskProbe,
-    DiskState,
     Link,
-    MemberChange,
     NetworkError,
     PacketFaults,
-    PacketsHit,
     Ping,
-    ReplicaState,
-    WipeResult,
 )
 from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.faults.real_disks import RealDisks
@@ -56,7 +49,7 @@ from rashomon.faults.restarts import Shutdown, signal_number
 from rashomon.faults.services import ServiceMap
 from rashomon.faults.targets import AUXILIARY, reported_members
 from rashomon.harness.clusters import failed_starts, health
-from rashomon.harness.clusters.hosts.host import Host, LogTimes
+from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.membership import ClusterMembership
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.recording import FinishRecording
@@ -65,7 +58,6 @@ from rashomon.harness.clusters.scripts import ClusterScripts
 from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.files import MIN_FREE_BYTES
 from rashomon.harness.systems.client import Client, Connections
-from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.routers import has_routers, is_backend
 from rashomon.harness.systems.system import Place, System
 
@@ -107,12 +99,10 @@ class RealCluster:
         self.kind = kind
         self.host = host
         self.network = network
-        self._replicas = replica_set(host, system, replica_names(replicas))
-        self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
-        self.change_together = self._replicas.change_together
-        self.await_restarts = self._replicas.await_restarts
-        self.hint_for_stall = self._replicas.hint_for_stall
-        self.have_all_exited = self._replicas.have_all_exited
+        self.replicas = replica_names(replicas)
+        self.restriction = network.restriction
+        self._replicas = controls = replica_set(host, system, self.replicas)
+        self._membership = membership = ClusterMembership(controls, lambda: reported_members(self))
         self.scripts = ClusterScripts(self._replicas)
         self.promotions = self.scripts.promotions
         self.supervisor = supervise(self._replicas) if supervise else None
@@ -122,6 +112,38 @@ class RealCluster:
         self.observed_statuses: Callable[[], Mapping[str, dict[str, Any]]] = dict
         """Returns the roles that the clients of the current run have observed."""
         self._is_connected = False
+
+        # The parts implement and document these operations.
+        self.state = controls.state
+        self.last_status = controls.last_status
+        self.kill = controls.kill
+        self.restart = controls.restart
+        self.change_options = controls.change_options
+        self.runs_with = controls.runs_with
+        self.pause = controls.pause
+        self.resume = controls.resume
+        self.set_clock = controls.set_clock
+        self.clock = controls.clock
+        self.wipe = controls.wipe
+        self.lose_unsynced = controls.lose_unsynced
+        self.allow_exit = controls.allow_exit
+        self.deaths = controls.deaths
+        self.set_disk = controls.set_disk
+        self.change_together = controls.change_together
+        self.await_restarts = controls.await_restarts
+        self.hint_for_stall = controls.hint_for_stall
+        self.have_all_exited = controls.have_all_exited
+        self.part = membership.part
+        self.members = membership.members
+        self.change_members = membership.change_members
+        self.stop_settings = host.stop_settings
+        self.command_lines = host.command_lines
+        self.save_logs = host.save_logs
+        self.log_sizes = host.log_sizes
+        self.max_requests = network.max_requests
+        self.set_packet_faults = network.set_packet_faults
+        self.probe_delivery = network.probe_delivery
+        self.packets_hit = network.packets_hit
 
     # Life cycle
 
@@ -175,6 +197,10 @@ class RealCluster:
     def _place(self, replica: str) -> Place:
         peers = {peer: self.network.address(Link(replica, peer)) for peer in self.replicas if peer != replica}
         return self.host.place(self.network.place(replica, peers))
+
+    @property
+    def _places(self) -> list[Place]:
+        return [self._replicas.places[replica] for replica in self.replicas]
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -246,8 +272,7 @@ class RealCluster:
         """Let the cluster keep running after this process ends, and add `facts` to its record. Call this inside the
         `with` block. The end of the block still stops local processes, but no longer stops containers.
         """
-        places = [self._replicas.places[replica] for replica in self.replicas]
-        parts = {**self.host.facts(), **self.network.facts(), **self.system.facts_for_commands(places)}
+        parts = {**self.host.facts(), **self.network.facts(), **self.system.facts_for_commands(self._places)}
         own = {"replicas": [*self.replicas], "proxy_server": self.network.proxy_server}
         self.host.leave_running({**own, **parts, **(facts or {})})
 
@@ -283,9 +308,8 @@ class RealCluster:
             if not self.supervisor.wait_until_healthy():
                 return
             deadline = time.monotonic() + self.ready_seconds
-        places = [self._replicas.places[replica] for replica in self.replicas]
         self.host.install_code(self.system)
-        self.system.begin_run(places, run, seed, deadline - time.monotonic())
+        self.system.begin_run(self._places, run, seed, deadline - time.monotonic())
         health.wait_until_healthy(self._replicas, deadline)
         self.scripts.wait_until_ready()
         if self.supervisor:
@@ -315,10 +339,6 @@ class RealCluster:
         self._replicas.system = system
 
     @property
-    def replicas(self) -> tuple[str, ...]:
-        return self._replicas.names
-
-    @property
     def services(self) -> ServiceMap:
         return self.host.services
 
@@ -343,13 +363,6 @@ class RealCluster:
     def restart_seconds(self) -> float:
         """How long it may take to restart all replicas, even if each waits for the one before it."""
         return self.ready_seconds * len(self.replicas)
-
-    @property
-    def restriction(self) -> str | None:
-        """A message that names the features which the cluster lacks on this machine, such as packet faults. None if all
-        features are available.
-        """
-        return self.network.restriction
 
     @property
     def roles(self) -> tuple[str, ...]:
@@ -390,16 +403,7 @@ class RealCluster:
         addresses = {replica: self.address(replica) for replica in self.replicas}
         return Connections(self.client, addresses, timeout_seconds)
 
-    def max_requests(self) -> Mapping[str, int] | None:
-        """Return an upper bound on the number of requests that clients have sent to each replica, or None if traffic is
-        not counted.
-        """
-        return self.network.max_requests()
-
     # Replicas
-
-    def state(self, replica: str) -> ReplicaState:
-        return self._replicas.state(replica)
 
     def status(self, replica: str) -> dict[str, Any] | None:
         status = self._replicas.status(replica)
@@ -409,65 +413,12 @@ class RealCluster:
     def fenced(self) -> frozenset[str]:
         return self._replicas.fenced
 
-    def last_status(self, replica: str) -> dict[str, Any] | None:
-        return self._replicas.last_status(replica)
-
-    def kill(self, replica: str) -> None:
-        self._replicas.kill(replica)
-
-    def restart(self, replica: str) -> None:
-        self._replicas.restart(replica)
-
     def stop(self, replica: str, signal: str, timeout_seconds: float) -> Shutdown | None:
         return self._replicas.stop(replica, signal_number(signal), timeout_seconds)
-
-    def stop_settings(self, replica: str) -> tuple[str, float | None]:
-        return self.host.stop_settings(replica)
-
-    def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
-        self._replicas.change_options(replica, changes)
-
-    def runs_with(self, replica: str, options: Mapping[str, Any]) -> bool:
-        return self._replicas.runs_with(replica, options)
-
-    def command_lines(self, replica: str) -> list[str]:
-        return self.host.command_lines(replica)
-
-    def pause(self, replica: str) -> None:
-        self._replicas.pause(replica)
-
-    def resume(self, replica: str) -> None:
-        self._replicas.resume(replica)
-
-    def set_clock(self, replica: str, offset_seconds: float, rate: float) -> None:
-        self._replicas.set_clock(replica, offset_seconds, rate)
-
-    def clock(self, replica: str) -> ClockReading | None:
-        return self._replicas.clock(replica)
 
     @property
     def program_clocks(self) -> ProgramClocks | None:
         return self.host.program_clocks
-
-    def wipe(self, replica: str, unnoticed: bool = False) -> WipeResult:
-        return self._replicas.wipe(replica, unnoticed)
-
-    def lose_unsynced(self, replica: str) -> int | None:
-        return self._replicas.lose_unsynced(replica)
-
-    def allow_exit(self, replica: str, is_allowed: bool) -> None:
-        self._replicas.allow_exit(replica, is_allowed)
-
-    def deaths(self) -> list[Death]:
-        return self._replicas.deaths()
-
-    def save_logs(self, directory: Path) -> LogTimes:
-        """Write each replica's log to `<replica>.log` in `directory`. `Host.save_logs` describes the result."""
-        return self.host.save_logs(directory)
-
-    def log_sizes(self) -> dict[str, int]:
-        """Return the current size in bytes of each replica's log, unless that size cannot be read quickly."""
-        return self.host.log_sizes()
 
     def directory_on_full_disk(self) -> Path | None:
         """Return the directory with the replicas' logs and data if its disk is known to be full, or None otherwise."""
@@ -495,14 +446,8 @@ class RealCluster:
     def baseline_packet_faults(self) -> PacketFaults:
         return self.network.baseline_packet_faults
 
-    def set_packet_faults(self, changes: Mapping[Link, PacketFaults]) -> None:
-        self.network.set_packet_faults(changes)
-
-    def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
-        return self.network.probe_delivery(link, messages)
-
     def start_recording(self) -> FinishRecording:
-        return self.network.start_recording(self.system, [self._replicas.places[replica] for replica in self.replicas])
+        return self.network.start_recording(self.system, self._places)
 
     # Members
 
@@ -510,30 +455,15 @@ class RealCluster:
     def changes_members(self) -> bool:
         return self.system.changes_members
 
-    def part(self, replica: str) -> str:
-        return self._membership.part(replica)
-
     @property
     def known_members(self) -> tuple[str, ...]:
         return self._membership.known_members
-
-    def members(self) -> tuple[str, ...]:
-        return self._membership.members()
-
-    def change_members(self, f: Literal["join", "leave"], replica: str, timeout_seconds: float) -> MemberChange:
-        return self._membership.change_members(f, replica, timeout_seconds)
-
-    def packets_hit(self) -> PacketsHit | None:
-        return self.network.packets_hit()
 
     # Disks
 
     @property
     def real_disks(self) -> RealDisks | None:
         return self.host.real_disks
-
-    def set_disk(self, replica: str, disk: DiskState) -> None:
-        self._replicas.set_disk(replica, disk)
 
     def probe_disk(self, replica: str) -> DiskProbe:
         raise ClusterError(f"a {self.kind} cluster makes no test writes: use `real_disks`, or `cluster: simulated`")

@@ -97,13 +97,15 @@ class Injector:
         self._cluster = cluster
         self._history = history
         self._listener = listener or InjectionListener()
-        self._faults = FaultContext.for_cluster(
-            cluster,
-            lock_holders,
-            STOPPED_STATES if avoids_stopped_replicas else (),
-            follows_data,
-        )
-        self._faults.written_values = lambda: tracers_by_index(history.recent())
+
+        def new_context() -> FaultContext:
+            avoided_states = STOPPED_STATES if avoids_stopped_replicas else ()
+            context = FaultContext.for_cluster(cluster, lock_holders, avoided_states, follows_data)
+            context.written_values = lambda: tracers_by_index(history.recent())
+            return context
+
+        self._new_context = new_context
+        self._faults = new_context()
         self._supervisor: Supervisor | None = getattr(cluster, "supervisor", None)
         self._active: set[int] = set()
         """The numbers of the injections whose healing has not begun."""
@@ -224,14 +226,7 @@ class Injector:
     def reset(self) -> list[str]:
         """Restore the cluster as `close` does, but allow later injections. No other call may be in progress."""
         problems = self.close()
-        closed = self._faults
-        self._faults = FaultContext.for_cluster(
-            self._cluster,
-            closed.lock_holders,
-            closed.avoided_states,
-            closed.follows_data,
-        )
-        self._faults.written_values = closed.written_values
+        self._faults = self._new_context()
         return problems
 
     def now(self) -> float:

@@ -20,16 +20,16 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple, NoReturn, Self
+from typing import Any, NoReturn, Self
 
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.fault import Evidence, Fault, RunContext
 from rashomon.faults.membership import restore_members
-from rashomon.faults.parallel import in_parallel
+from rashomon.faults.parallel import in_parallel, results_by_item
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.faults.scripts import scripts_of
 from rashomon.faults.targets import Status, candidates_of, names_role, targets_in, unknown_target_problem
-from rashomon.faults.timing import wait_until
+from rashomon.faults.timing import read_until, wait_until
 from rashomon.harness.clusters.capabilities import run_context
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.leaders import current_leader, isolated_replicas
@@ -73,12 +73,6 @@ class InjectedFault:
     """The details of the injection, such as `isolate: n1 | n2 n3, drop`."""
     evidence: Evidence
     """The latest measurement: of the fault's effect, or of its healing once that has been attempted."""
-
-
-class _PreparedFault(NamedTuple):
-    fault: Fault
-    options: dict[str, Any]
-    """The stated options, and those that they imply."""
 
 
 class LiveCluster:
@@ -134,8 +128,7 @@ class LiveCluster:
 
     def roles(self) -> dict[str, str | None]:
         """Return the role that each replica reports. It is None if the replica does not respond or has no role."""
-        roles = in_parallel(lambda replica: role_of(self._cluster, replica), self.replicas)
-        return dict(zip(self.replicas, roles, strict=True))
+        return results_by_item(lambda replica: role_of(self._cluster, replica), self.replicas)
 
     def isolated(self) -> list[str]:
         """Return the replicas that the active faults cut off from a majority."""
@@ -147,8 +140,7 @@ class LiveCluster:
         def status(replica: str) -> Status | None:
             return self._cluster.status(replica) if self._cluster.state(replica) == "up" else None
 
-        statuses = dict(zip(self.replicas, in_parallel(status, self.replicas), strict=True))
-        return current_leader(statuses, self.isolated(), self._cluster.leader_role)
+        return current_leader(results_by_item(status, self.replicas), self.isolated(), self._cluster.leader_role)
 
     def wait_for_leader(self, timeout_seconds: float = 30.0, other_than: str | None = None) -> str:
         """Wait until `leader` returns a replica that is not `other_than`, and return that replica. Raises `NoLeader`
@@ -156,14 +148,9 @@ class LiveCluster:
         """
         if self._cluster.leader_role is None:
             raise BadInput(f"{self._context.system} has no leader to wait for")
-        leader: str | None = None
-
-        def has_leader() -> bool:
-            nonlocal leader
-            leader = self.leader()
-            return leader not in (None, other_than)
-
-        wait_until(has_leader, timeout_seconds, _POLL_SECONDS)
+        leader = read_until(
+            self.leader, lambda leader: leader not in (None, other_than), timeout_seconds, _POLL_SECONDS
+        )
         if leader is None:
             raise NoLeader(f"no replica that can reach a majority became the leader within {timeout_seconds:g} s")
         if leader == other_than:
@@ -265,7 +252,7 @@ class LiveCluster:
                 "or start a new cluster if a majority has lost its data"
             ) from error
 
-    def _prepare(self, name: str, options: Mapping[str, Any]) -> _PreparedFault:
+    def _prepare(self, name: str, options: Mapping[str, Any]) -> tuple[Fault, dict[str, Any]]:
         """Validate a request for a fault, and wait until its targets exist."""
         try:
             completed = with_implied_options(name, options)
@@ -283,7 +270,7 @@ class LiveCluster:
             )
         for target in targets_in(completed):
             self._wait_for_role(target)
-        return _PreparedFault(fault, completed)
+        return fault, completed
 
     def _wait_for_role(self, target: str) -> None:
         """Raise `NoLeader` if `target` is a role that no replica has. A campaign would choose a random replica instead."""

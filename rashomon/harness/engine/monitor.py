@@ -35,7 +35,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from rashomon.faults.cluster import CLIENT, Cluster, ClusterError, Link, Ping
-from rashomon.faults.parallel import in_parallel
+from rashomon.faults.parallel import in_parallel, results_by_item
 from rashomon.faults.targets import latest_members
 from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.clusters.hosts.host import LogTimes
@@ -93,7 +93,7 @@ class Leaders:
         """
         self._observed = observed
         self._role = cluster.leader_role
-        self._roles = dict(zip(cluster.replicas, in_parallel(partial(role_of, cluster), cluster.replicas), strict=True))
+        self._roles = results_by_item(partial(role_of, cluster), cluster.replicas)
 
     def __call__(self) -> list[str]:
         if self._role is None:

@@ -118,12 +118,8 @@ class Phases:
         self._monitoring = environment.monitoring
         self._monitoring_tasks = runtime.tasks()
         self._progress = progress
+        self._controls = controls
         self._order = controls.order
-        self._after_healing = controls.after_healing
-        self._is_work_done = controls.is_work_done
-        self._is_enough = controls.is_enough
-        self._known_damage = controls.known_damage
-        self._revise = controls.revise
         self._recovery_seconds = spec.recovery_seconds
         self._leaders = environment.leaders
         self._is_traced = environment.is_traced
@@ -286,7 +282,7 @@ class Phases:
         show_phase(self._progress, "working")
         head_start_seconds = self._opening.head_start_seconds
         began = self._runtime.now() - head_start_seconds
-        until = self._is_work_done if self._order is None else self._order.is_complete
+        until = self._controls.is_work_done if self._order is None else self._order.is_complete
         self._runtime.wait(self._spec.duration_seconds - head_start_seconds, until, self._tick)
         self.seconds["work"] = round(self._runtime.now() - began, 3)
 
@@ -295,7 +291,7 @@ class Phases:
             self.clients.request_stop()
         show_phase(self._progress, "healing")
         problems = self.nemesis.stop(self._healing_seconds)
-        self._after_healing()
+        self._controls.after_healing()
         # This also clears the faults that did not heal in time, so they cannot excuse a running replica that does not
         # respond.
         self._unhealed = self.nemesis.clear()
@@ -324,7 +320,11 @@ class Phases:
     def _await_recovery(self) -> bool:
         show_phase(self._progress, "recovering")
         healed_at = self._history.now()
-        if self._known_damage is not None and self._unhealed and 2 * len(self._not_running()) > self._spec.replicas:
+        if (
+            self._controls.known_damage is not None
+            and self._unhealed
+            and 2 * len(self._not_running()) > self._spec.replicas
+        ):
             self._recovery_seconds = min(self._recovery_seconds, _RECOVERY_WITHOUT_MAJORITY_SECONDS)
         limit_seconds = self._recovery_seconds
         # The simulator checks liveness itself, in `after_healing`.
@@ -481,7 +481,12 @@ class Phases:
         if self._spec.patient_final_reads:
             show = partial(show_phase, self._progress)
             reads = (
-                partial(VerifiedFinalReads, unhealed=self._unhealed, known=self._known_damage, revise=self._revise)
+                partial(
+                    VerifiedFinalReads,
+                    unhealed=self._unhealed,
+                    known=self._controls.known_damage,
+                    revise=self._controls.revise,
+                )
                 if self._spec.verifies_recovery
                 else PatientFinalReads
             )
@@ -519,7 +524,9 @@ class Phases:
             return True
         if self._opening.has_failed or self._have_exited_after_recovery():
             return True
-        return bool(self._runtime.interrupted or self._history.error or self._runtime.error or self._is_enough())
+        return bool(
+            self._runtime.interrupted or self._history.error or self._runtime.error or self._controls.is_enough()
+        )
 
     def _have_exited_after_recovery(self) -> bool:
         return self.seconds["recovery"] is not None and self._have_all_exited()

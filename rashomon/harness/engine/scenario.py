@@ -14,6 +14,7 @@ from functools import partial
 
 from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.engine.ordering import StepOrder
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.spec.run import RunSpec, ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
@@ -43,10 +44,8 @@ def scenario_clients(
     scenario: ScenarioSpec, context: ClientContext, order: StepOrder | None = None
 ) -> list[ScenarioClient]:
     """Return the clients that send the operations of the scenario."""
-    by_client: dict[int, list[tuple[int, ScenarioOperation]]] = {}
-    for number, operation in enumerate(scenario.operations_by_time(), 1):
-        client = client_of(operation.process, context.spec.concurrency)
-        by_client.setdefault(client, []).append((number, operation))
+    numbered = enumerate(scenario.operations_by_time(), 1)
+    by_client = grouped(numbered, lambda item: client_of(item[1].process, context.spec.concurrency))
     return [
         ScenarioClient(context, client, operations, order, scenario.binds_operations, scenario.backs_off_like_workload)
         for client, operations in sorted(by_client.items())

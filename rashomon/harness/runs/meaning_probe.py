@@ -76,15 +76,15 @@ def find_misunderstanding(cluster: RealCluster, spec: RunSpec, interrupt: thread
     return problem
 
 
+@dataclass
 class _MeaningProbe:
-    def __init__(
-        self, cluster: RealCluster, client: ClientInterface, timeout_seconds: float, write: str, read: str
-    ) -> None:
-        self._client = client
-        self._cluster = cluster
-        self._timeout_seconds = timeout_seconds
-        self._write = write
-        self._read = read
+    cluster: RealCluster
+    client: ClientInterface
+    timeout_seconds: float
+    write: str
+    read: str
+
+    def __post_init__(self) -> None:
         self._numbers = itertools.count(_FIRST_VALUE)
 
     def write_through(self, replicas: Sequence[str]) -> list[_ProbeWrite]:
@@ -92,11 +92,11 @@ class _MeaningProbe:
         writes = []
 
         def write_to(replica: str) -> None:
-            with closing(self._cluster.connect(self._timeout_seconds)) as connections:
+            with closing(self.cluster.connect(self.timeout_seconds)) as connections:
                 for _ in range(_WRITES_PER_REPLICA):
                     value = next(self._numbers)
                     key = f"{PROBE_KEY}-{replica}-{value - _FIRST_VALUE}"
-                    if self._send(connections, replica, self._write, key, value).type != "ok":
+                    if self._send(connections, replica, self.write, key, value).type != "ok":
                         return
                     writes.append(_ProbeWrite(replica, key, value, self._last_response(connections, replica, key)))
 
@@ -107,7 +107,7 @@ class _MeaningProbe:
         """Read on all replicas, until each value has been seen or the replicas have had time to catch up."""
 
         def read_from(replica: str) -> None:
-            with closing(self._cluster.connect(self._timeout_seconds)) as connections:
+            with closing(self.cluster.connect(self.timeout_seconds)) as connections:
                 read_back(writes, partial(self._read_once, connections, replica), REPLICATION_TIMEOUT_SECONDS)
 
         in_parallel(read_from, replicas)
@@ -115,7 +115,7 @@ class _MeaningProbe:
     def _read_once(self, connections: Connections, replica: str, write: _ProbeWrite) -> bool | None:
         """Return whether any replica has returned the value, or None if this one does not respond."""
         if not write.results:
-            outcome = self._send(connections, replica, self._read, write.key)
+            outcome = self._send(connections, replica, self.read, write.key)
             if outcome.type == "ok" and str(write.value) in json.dumps(outcome.result):
                 write.results.append(outcome.result)
             elif OperationError.parse(outcome.error or "").is_timeout:
@@ -128,8 +128,8 @@ class _MeaningProbe:
         if replica is None:
             return None
         key = f"{PROBE_KEY}-0"
-        with closing(self._cluster.connect(self._timeout_seconds)) as connections:
-            outcome = self._send(connections, replica, self._read, key)
+        with closing(self.cluster.connect(self.timeout_seconds)) as connections:
+            outcome = self._send(connections, replica, self.read, key)
             if outcome.type != "ok" or outcome.result is None:
                 return None
             response = self._last_response(connections, replica, key)
@@ -143,7 +143,7 @@ class _MeaningProbe:
         return connections.send(replica, {"f": f, "key": key, "value": value}, request)
 
     def _last_response(self, connections: Connections, replica: str, key: str) -> ObservedResponse | None:
-        if not self._client.shows_responses:
+        if not self.client.shows_responses:
             return None
         response = self._send(connections, replica, LAST_RESPONSE, key).result
         return ObservedResponse(replica, **response) if response else None

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain
 
@@ -93,29 +93,21 @@ def create_cluster(kind: str, replicas: int, system: System) -> RealCluster:
     return make_cluster(kind, replicas, system)
 
 
+@dataclass
 class RealRun:
     """The steps of a run that are specific to a real cluster."""
 
-    def __init__(
-        self,
-        record: RunRecord,
-        progress: ProgressDisplay,
-        interrupt: threading.Event,
-        create: CreateCluster,
-        observe: Observe | None,
-        make_phases: MakePhases = Phases,
-        *,
-        known_damage: KnownDamage | None = None,
-    ) -> None:
-        self.spec = record.spec
-        self.directory = record.directory
-        self.progress = progress
-        self.interrupt = interrupt
-        self._record = record
-        self._create = create
-        self._observe = observe
-        self._make_phases = make_phases
-        self._known_damage = known_damage
+    record: RunRecord
+    progress: ProgressDisplay
+    interrupt: threading.Event
+    create: CreateCluster
+    observe: Observe | None
+    make_phases: MakePhases = Phases
+    known_damage: KnownDamage | None = None
+
+    def __post_init__(self) -> None:
+        self.spec = self.record.spec
+        self.directory = self.record.directory
         self._stalled_since: int | None = None
         self._is_traced = False
 
@@ -123,7 +115,7 @@ class RealRun:
         show_phase(self.progress, "setting up")
         spec, protocol = self.spec, self.spec.system
         system = make_system(protocol.name, protocol.options, spec.machine, protocol.bugs)
-        self._record.product_versions = product_versions(spec)
+        self.record.product_versions = product_versions(spec)
         system.parts = spec.part_by_replica if spec.parts else {}
         checks_invariants = spec.cluster_kind.runs_on_this_machine and "invariants" in checker_names(spec)
         if checks_invariants or (spec.cluster_kind.runs_on_this_machine and spec.scenario is not None):
@@ -137,7 +129,7 @@ class RealRun:
         system.expects_disk_faults = has_disk_faults or has_points or self._is_traced
         system.interceptions = interceptions_of(spec, system.services(spec.replicas))
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
-        cluster = self._create(spec.cluster, spec.replicas, system)
+        cluster = self.create(spec.cluster, spec.replicas, system)
         if cluster.is_kept:
             system = cluster.system
         if (disks := cluster.host.real_disks) is not None:
@@ -145,13 +137,13 @@ class RealRun:
             disks.is_setup_synced = spec.synced_setup
             disks.synced_names = tuple(spec.accepted_files if spec.synced_files is None else spec.synced_files)
             if system.client_interface is not None:
-                disks.restart_archive = self._record.restart_archive
+                disks.restart_archive = self.record.restart_archive
         if system.runs_scripts:
             cluster.scripts.interrupt = self.interrupt
         with rescuing_logs_to(self.directory / "logs"), cluster:
-            self._record.proxy = cluster.network.proxy_server
+            self.record.proxy = cluster.network.proxy_server
             if cluster.restriction:
-                self._record.note(cluster.restriction)
+                self.record.note(cluster.restriction)
             if self.interrupt.is_set():
                 return
             try:
@@ -163,7 +155,7 @@ class RealRun:
                 if system.roles_come_from_client:
                     self._note_leaders()
                 for note in cluster.host.notes():
-                    self._record.note(note)
+                    self.record.note(note)
             finally:
                 show_phase(self.progress, "stopping")
                 until_ns = time.monotonic_ns()
@@ -175,16 +167,16 @@ class RealRun:
                     self._check_recorded_actions(history, until_ns)
                 if spec.scenario is not None:
                     write_sent_messages(spec, self.directory, history.began_ns)
-                save_data(cluster, self._record)
+                save_data(cluster, self.record)
         for note in cluster.host.shutdown_notes:
-            self._record.note(note)
+            self.record.note(note)
 
     def _run_phases(self, cluster: RealCluster, system: System, workload: Workload, history: HistoryWriter) -> None:
         spec = self.spec
         cluster.begin_run(secrets.token_hex(8), spec.seed)
         self._ask_for_versions(cluster, system)
         runtime = ThreadRuntime(self.interrupt, partial(cluster.connect, spec.clients.timeout_seconds))
-        formation = Formation(spec, cluster, runtime, self._record.elapsed()) if system.client_interface else None
+        formation = Formation(spec, cluster, runtime, self.record.elapsed()) if system.client_interface else None
         formed = formation.wait() if formation else None
         scene_seconds = spec.workload.options.get(SCENE_SECONDS, 0)
         scene_events = play_scenes(spec, cluster, self.directory, self.interrupt) if scene_seconds else []
@@ -236,7 +228,7 @@ class RealRun:
             PhaseControls(
                 order=order,
                 is_enough=is_enough,
-                known_damage=self._known_damage,
+                known_damage=self.known_damage,
                 revise=reviser_of_final_reads(spec, history.recorded, partial(saved_statuses, self.directory)),
                 is_work_done=is_work_done if may_end_points else None,
                 formation_seconds=formation.seconds_for_workload if formation else 0.0,
@@ -248,7 +240,7 @@ class RealRun:
         point_streams = [
             PointStream(stream, spec, cluster, history, phases.clients) for stream in spec.nemesis.point_streams
         ]
-        setup = self._record.elapsed()
+        setup = self.record.elapsed()
         observers, callers_observer = runtime.tasks(), runtime.tasks()
         try:
             if not self.interrupt.is_set():
@@ -256,8 +248,8 @@ class RealRun:
                     _begin_history(history, scene_events)
                     write_times = partial(append_samples, self.directory / "log-times.jsonl")
                     observers.start("log times", sample_log_sizes(cluster, history, write_times))
-                    if self._observe is not None:
-                        callers_observer.start("observer", self._observe(cluster))
+                    if self.observe is not None:
+                        callers_observer.start("observer", self.observe(cluster))
                     phases.run([*triggered_streams(spec, cluster, history), *(stream.run for stream in point_streams)])
             callers_observer.stop()  # the following probes are not part of the workload
             with suppress(NetworkError):  # the network has failed, and the run will be marked as tainted
@@ -277,18 +269,18 @@ class RealRun:
                 tasks.stop()
                 tasks.join(_STOP_SECONDS)
             if watch.ends_run:
-                self._record.note(f"the run ended at its first violation, after {phases.seconds['work']:.1f} s")
+                self.record.note(f"the run ended at its first violation, after {phases.seconds['work']:.1f} s")
             self._stalled_since = phases.stalled_since
             first, last = phases.clients.outcomes.first_ok_at, phases.clients.outcomes.last_return_at
-            self._record.last_operation = None if last is None else setup + last / 1e9
+            self.record.last_operation = None if last is None else setup + last / 1e9
             first_operation = None if first is None else round(setup + first / 1e9, 3)
-            self._record.seconds.update(formation=formed, setup=round(max(0, setup - (formed or 0) - scene_seconds), 3))
-            self._record.seconds.update(phases.seconds, first_operation=first_operation)
+            self.record.seconds.update(formation=formed, setup=round(max(0, setup - (formed or 0) - scene_seconds), 3))
+            self.record.seconds.update(phases.seconds, first_operation=first_operation)
 
     def _ask_for_versions(self, cluster: RealCluster, system: System) -> None:
         if interface := system.client_interface:
             servers = filter(system.serves_clients, cluster.replicas)
-            self._record.product_versions |= interface.server_versions(servers, cluster.client)
+            self.record.product_versions |= interface.server_versions(servers, cluster.client)
 
     @contextmanager
     def _recording_traffic(self, cluster: RealCluster, workload: Workload, history: HistoryWriter) -> Iterator[None]:
@@ -296,17 +288,17 @@ class RealRun:
         finish = None
         try:
             if self.spec.ballast_mib and not keeps_data():
-                self._record.why_not_recorded = "the run has ballast"
+                self.record.why_not_recorded = "the run has ballast"
             elif workload.has_unique_values or keeps_data():
                 finish = cluster.start_recording()
         except (ClusterError, NetworkError) as error:
-            self._record.why_not_recorded = str(error)
+            self.record.why_not_recorded = str(error)
         yield
         try:
             if finish is not None:
-                self._record.recording = replace(finish(), began_ns=history.began_ns)
+                self.record.recording = replace(finish(), began_ns=history.began_ns)
         except (ClusterError, NetworkError, OSError) as error:
-            self._record.why_not_recorded = str(error)
+            self.record.why_not_recorded = str(error)
 
     def _violation_display(self, cluster: RealCluster) -> Callable[[CheckResult], None] | None:
         display = self.progress
@@ -336,13 +328,13 @@ class RealRun:
             history.append(bypassed_faults(bypass))
         for note in describe_unobserved(cluster.network.outside_uses()):
             announce(note)
-            self._record.note(note)
+            self.record.note(note)
 
     def _choose_phases(self, leaders: Leaders | None, watch: ViolationWatch, death: threading.Event) -> MakePhases:
         if self.spec.has_request_steps:
             return RequestStepPhases
-        if self._make_phases is not Phases:
-            return self._make_phases
+        if self.make_phases is not Phases:
+            return self.make_phases
         if path := workload_extension(self.spec.workload.name).phases:
             phases: type[Phases] = load_part(path)
             return phases
@@ -356,7 +348,7 @@ class RealRun:
 
     def _has_new_violation(self, watch: ViolationWatch) -> bool:
         # A violation that the search already knows could keep the run from reaching a worse one.
-        may_be_known = self._known_damage is not None and self._known_damage.has_violation
+        may_be_known = self.known_damage is not None and self.known_damage.has_violation
         return watch.found.is_set() and not may_be_known
 
     def _probe_client(
@@ -377,7 +369,7 @@ class RealRun:
         """Add a note if several replicas claimed to be the leader at once. A fault may then have hit the wrong leader."""
         with suppress(OSError), (self.directory / "statuses.jsonl").open(encoding="utf-8") as samples:
             if leaders := simultaneous_leaders(map(json.loads, samples)):
-                self._record.note(
+                self.record.note(
                     f"{', '.join(leaders)} reported being the leader at the same time, as in a sharded system, so a fault that "
                     "targets the leader may hit any of them; if there can be only one leader, fix the client's `role` method"
                 )
@@ -386,13 +378,13 @@ class RealRun:
         """Save the replicas' logs and the state of the network, which are lost when the cluster stops."""
         logs = self.directory / "logs"
         try:
-            self._record.tainted = cluster.network.tainted
+            self.record.tainted = cluster.network.tainted
             logs.mkdir(exist_ok=True)
             written = cluster.save_logs(logs)
             if times := {replica: written[replica] for replica in targets_of(cluster) if replica in written}:
                 append_samples(self.directory / "log-times.jsonl", log_samples(times, history))
         except (OSError, ClusterError) as error:
-            self._record.note(f"the replicas' logs could not be saved: {error}")
+            self.record.note(f"the replicas' logs could not be saved: {error}")
 
     def _explain_stall(self, cluster: RealCluster, history: HistoryWriter) -> None:
         """If the cluster stalled, record likely causes in the history: what the replicas logged then, and a full disk."""
@@ -422,7 +414,7 @@ class RealRun:
         wipes = any(fault_traits(name).loses_data for name in faults)
         damages = any(fault_traits(name).damages_files for name in faults)
         if damages or (wipes and not PROTOCOLS[self.spec.system.name].changes_members):
-            self._record.note("the invariants were not checked, because a fault that loses data can violate them")
+            self.record.note("the invariants were not checked, because a fault that loses data can violate them")
             return
         protocol = with_bugs(self.spec.system.name, self.spec.system.bugs)
         invariants = check_recorded_actions(self.spec, protocol, files, until_ns)

@@ -395,10 +395,9 @@ def _last_event_of_injections(events: list[Event]) -> dict[int, dict[str, Any]]:
     Failed injections are omitted. So are injections that a log line or a file change triggered, because the seed does
     not determine them.
     """
-    events_by_number: dict[int, dict[str, Any]] = {}
-    for event in events:
-        if event.get("process") == NEMESIS and event.get("f") == "inject":
-            events_by_number[event["number"]] = event
+    events_by_number = {
+        event["number"]: event for event in events if event.get("process") == NEMESIS and event.get("f") == "inject"
+    }
     return {
         number: event
         for number, event in events_by_number.items()

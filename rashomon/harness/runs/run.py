@@ -27,7 +27,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import copy_context
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -122,10 +122,8 @@ def run(
                 f"cannot write in {directory} ({error.strerror}): free some space, or choose another directory"
             ) from error
         record = RunRecord(spec, directory, datetime.now(UTC), client_bug=client_bug)
-        execution = _Run(record, progress, interrupt, create, simulate, observe, make_phases)
-        execution.known_damage = known_damage
-        if cancel_checks is not None:
-            execution.cancel_checks = cancel_checks
+        real = RealRun(record, progress, interrupt, create, observe, make_phases, known_damage)
+        execution = _Run(record, progress, interrupt, cancel_checks or threading.Event(), real, simulate)
         with logging_to(directory / "harness.log"):
             _execute_in_thread(execution, interrupt)
     if execution.failure is not None:
@@ -147,32 +145,22 @@ def run_quietly(
         return error, directory
 
 
+@dataclass
 class _Run:
     """Executes one run. Instead of raising errors, `execute` stores the first error in `failure`."""
 
-    def __init__(
-        self,
-        record: RunRecord,
-        progress: ProgressDisplay,
-        interrupt: threading.Event,
-        create: CreateCluster,
-        simulate: Simulate | None,
-        observe: Observe | None,
-        make_phases: MakePhases,
-    ) -> None:
-        self.spec = record.spec
-        self.directory = record.directory
-        self.progress = progress
-        self.interrupt = interrupt
-        self.cancel_checks = threading.Event()
-        self.known_damage: KnownDamage | None = None
+    record: RunRecord
+    progress: ProgressDisplay
+    interrupt: threading.Event
+    cancel_checks: threading.Event
+    real: RealRun
+    simulate: Simulate | None
+
+    def __post_init__(self) -> None:
+        self.spec = self.record.spec
+        self.directory = self.record.directory
         self.failure: RashomonError | None = None
-        self.results = RunResult(record.directory)
-        self._create = create
-        self._simulate = simulate
-        self._observe = observe
-        self._make_phases = make_phases
-        self._record = record
+        self.results = RunResult(self.record.directory)
         self._history: HistoryWriter | None = None
         self._acceptance: RunAcceptance | None = None
 
@@ -185,20 +173,11 @@ class _Run:
             workload = self._workload()
             checkers, options = make_checkers(self.spec), check_options(self.spec)
             if steps := simulated_steps(self.spec.cluster_kind):
-                simulated = steps(self._record, self.progress, self.interrupt, self._simulate)
+                simulated = steps(self.record, self.progress, self.interrupt, self.simulate)
                 simulated.execute()
             else:
                 self._history = HistoryWriter(self.directory / "history.jsonl")
-                real = RealRun(
-                    self._record,
-                    self.progress,
-                    self.interrupt,
-                    self._create,
-                    self._observe,
-                    self._make_phases,
-                    known_damage=self.known_damage,
-                )
-                real.execute(workload, self._history)
+                self.real.execute(workload, self._history)
         if self._history is not None:
             self._history.close()
         with self._keep_failure():
@@ -207,7 +186,7 @@ class _Run:
             with self._keep_failure():
                 simulated.after_checks()
         with self._keep_failure():
-            keep_data_if_failed(self._record)
+            keep_data_if_failed(self.record)
             self._report()
 
     @contextmanager
@@ -239,7 +218,7 @@ class _Run:
         _log.error("%s", error)
         if self.failure is None:
             self.failure = error
-            self._record.error = str(error)
+            self.record.error = str(error)
 
     # ---- creating the parts that the spec names
 
@@ -256,7 +235,7 @@ class _Run:
     def _check(self, checkers: Sequence[Checker], options: CheckOptions) -> None:
         show_phase(self.progress, "checking")
         began = time.monotonic()
-        record = self._record
+        record = self.record
         history = record.saved_history()
         record.read(history)
         record.interrupted = was_interrupted = self.interrupt.is_set()
@@ -276,7 +255,7 @@ class _Run:
     def _report(self) -> None:
         """Save the results, then write the report from what was saved."""
         show_phase(self.progress, "reporting")
-        record, began = self._record, time.monotonic()
+        record, began = self.record, time.monotonic()
         record.interrupted = self.interrupt.is_set()
         self._save_results()
         if self.results.findings:
@@ -290,12 +269,12 @@ class _Run:
             record.question = shown.question
         except Exception as error:  # the results are already saved
             _log.exception("no report")
-            self._record.note(f"the report could not be written: {type(error).__name__}: {error}")
+            self.record.note(f"the report could not be written: {type(error).__name__}: {error}")
         record.seconds["report"] = round(time.monotonic() - began, 3)
         self._save_results()
 
     def _explain_findings(self) -> None:
-        record, spec = self._record, self.spec
+        record, spec = self.record, self.spec
         try:
             history = record.saved_history()
             statuses = saved_statuses(self.directory)
@@ -326,11 +305,11 @@ class _Run:
         self._save_results()
 
     def _save_results(self) -> None:
-        seconds, total = self._record.seconds, self._record.elapsed()
+        seconds, total = self.record.seconds, self.record.elapsed()
         seconds["total"] = total
-        if self._record.last_operation is not None:
-            seconds["after_last_operation"] = round(total - self._record.last_operation, 3)
-        self.results = self._record.results()
+        if self.record.last_operation is not None:
+            seconds["after_last_operation"] = round(total - self.record.last_operation, 3)
+        self.results = self.record.results()
         write_results(self.results)
 
 

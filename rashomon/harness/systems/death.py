@@ -153,7 +153,11 @@ def last_line(log: str) -> str:
 
 def last_lines(log: str, count: int) -> str:
     """Return the last `count` non-blank lines of a log, joined by ` / ` and without color codes."""
-    return " / ".join([line.strip() for line in ANSI_COLOR.sub("", log).splitlines() if line.strip()][-count:])
+    return " / ".join(map(str.strip, _nonblank_lines(log)[-count:]))
+
+
+def _nonblank_lines(log: str) -> list[str]:
+    return list(filter(str.strip, ANSI_COLOR.sub("", log).splitlines()))
 
 
 def last_output_of(log: str, count: int) -> str:
@@ -186,7 +190,7 @@ def _seconds(line: str) -> float:
 
 def _without_other_traces(log: str) -> str:
     """Return a log without blank lines, and without the stack traces that would hide the error that ended its process."""
-    text = "\n".join(line for line in ANSI_COLOR.sub("", log).splitlines() if line.strip())
+    text = "\n".join(_nonblank_lines(log))
     text = _CONTINUED_ERROR.sub(r"\1 ", text)
     for final in list(_FINAL_TRACE.finditer(text))[-1:]:
         if len(re.findall(r"\n\S", text[final.end() :])) <= _MAX_LINES_OF_EXIT:
@@ -220,7 +224,7 @@ def quoted_error(output: str) -> QuotedError:
 
 def error_signature(log: str) -> str:
     """Return the first words of the last error in a log, without values, so that two crashes from one bug compare equal."""
-    errors = [line for line in ANSI_COLOR.sub("", log).splitlines() if _ERROR.search(line)]
+    errors = list(filter(_ERROR.search, _nonblank_lines(log)))
     return " ".join(re.findall(r"\b[A-Za-z_]+\b", _VALUES.sub("", errors[-1]))[:_SIGNATURE_WORDS]) if errors else ""
 
 
@@ -230,7 +234,7 @@ def first_error_of(log: str) -> str:
     Later lines often contain only consequences of the first error, or general advice such as "Please check all of the
     above before submitting a bug report".
     """
-    lines = [line for line in ANSI_COLOR.sub("", log).splitlines() if line.strip()]
+    lines = _nonblank_lines(log)
     for pattern in (_ERROR, _POSSIBLE_ERROR):
         for line, following in zip(lines, [*lines[1:], ""], strict=False):
             if pattern.search(line) and not _LOW_SEVERITY.search(line[:_LEVEL_CHARACTERS]):

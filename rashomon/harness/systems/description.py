@@ -33,7 +33,15 @@ _MODEL_METHODS = ("model_dump", "model_validate")
 """The prefixes that pydantic does not allow in the name of a field."""
 _ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions", "maintenance", "promote", "command", "sql")
 _NOT_WITH_START = ("run", "kinds", "setup", "prepare", "assemble", "user")
-_ONLY_WITH_START = ("passwords", "after_each_start", "start_together", "failed_restart")
+_PROBLEM_WITHOUT_START_BY_KEY = {
+    "data_paths": "only the commands of `start` see existing files: remove this key",
+    "env_file": "only the commands of `start` get these variables: remove this key",
+    "open_input": "only the commands of `start` get this input: remove this key",
+    **dict.fromkeys(
+        ("passwords", "after_each_start", "start_together", "failed_restart"),
+        "this key applies only to the commands of `start`: remove it",
+    ),
+}
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 _LEADER = "leader"
 _FOLLOWER = "follower"
@@ -520,15 +528,9 @@ class Description(DescriptionPart):
 
     @model_validator(mode="after")
     def _fits_start_lines(self) -> Description:
-        if self.data_paths and not self.start:
-            raise validation_error("only the commands of `start` see existing files: remove this key", "data_paths")
-        if self.env_file and not self.start:
-            raise validation_error("only the commands of `start` get these variables: remove this key", "env_file")
-        if self.open_input and not self.start:
-            raise validation_error("only the commands of `start` get this input: remove this key", "open_input")
-        for key in () if self.start else _ONLY_WITH_START:
+        for key, problem in () if self.start else _PROBLEM_WITHOUT_START_BY_KEY.items():
             if getattr(self, key):
-                raise validation_error("this key applies only to the commands of `start`: remove it", key)
+                raise validation_error(problem, key)
         for key in _NOT_WITH_START if self.start else ():
             if getattr(self, key):
                 raise validation_error(f"`{key}` cannot be used with `start`: write every command as a line there", key)

@@ -32,7 +32,7 @@ import json
 import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, ClassVar, Literal
 
@@ -435,15 +435,11 @@ class ExternalSystem(System):
         return ExternalClient(self.socket_path, self.key_prefix, self.client_options, self.run_name)
 
     def shared_by_clients(self) -> Sequence[str]:
-        if self.socket_path is None or self.client_class is None:
-            return ()
-        client = ExternalClient(self.socket_path)
-        try:
-            return client.shared()
-        except (OSError, ValueError):  # the client process has exited, which the operations have already reported
-            return ()
-        finally:
-            client.close()
+        if self.socket_path is not None and self.client_class is not None:
+            # If the client process has exited, the operations have already reported that.
+            with closing(ExternalClient(self.socket_path)) as client, suppress(OSError, ValueError):
+                return client.shared()
+        return ()
 
     def is_ready(self, place: Place) -> bool:
         if self.http and self.http.recording:

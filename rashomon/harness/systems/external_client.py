@@ -107,7 +107,6 @@ class ExternalClient(Client):
         self, path: Path, key_prefix: str = "", options: Mapping[str, Any] | None = None, run: str = ""
     ) -> None:
         """`options` are added to the options of the client class. Unlike those, they appear in no command line."""
-        self._key_prefix = key_prefix
         self._format = OperationFormat(key_prefix, run)
         self._options = {**(options or {})}
         self._socket = socket.socket(socket.AF_UNIX)
@@ -117,9 +116,7 @@ class ExternalClient(Client):
     def open(self, address: str, timeout_seconds: float) -> None:
         self._response_timeout_seconds = response_seconds(timeout_seconds)
         self._connect_to_process(self._response_timeout_seconds)
-        response = self._request({"connect": [address, timeout_seconds], "options": self._options})
-        if "ok" not in response:
-            raise ConnectionError(next(iter(response.values())))
+        self._request_result({"connect": [address, timeout_seconds], "options": self._options})
 
     def shared(self) -> list[str]:
         """Return the names of variables that all client instances share and that hold keys or values of operations.

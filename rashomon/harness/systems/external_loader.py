@@ -38,6 +38,19 @@ from rashomon.secrets.set_up import STORED_SECRET, export_secrets, key_with_secr
 
 _log = logging.getLogger(__name__)
 
+_COPIED_FROM_DESCRIPTION = (
+    "assertions",
+    "cluster_scripts",
+    "consistency",
+    "http",
+    "is_embedded",
+    "maintenance",
+    "measured",
+    "record_name",
+    "search_options",
+)
+"""The class attributes of a system that have the same name and value in its description."""
+
 
 class BadDescription(UnknownName, BadInput):
     """A system description is unreadable or invalid.
@@ -194,29 +207,30 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         _log.warning("warning: %s", document.error(sentence, ("python",)))
     options = _options_model(description, document)
     _check_search_options(description, options, document)
-    members: dict[str, Any] = {"path": path, "description": description, "methods": methods, "Options": options}
-    members["client_class"] = source
-    members["client_kind"] = client
-    members["uses_request_ids"] = client.uses_request_ids
-    members["functions_without_request_id"] = client.functions_without_request_id
-    members["replicas"] = len(description.replicas or description.addresses) or None
-    members["listed_replicas"] = min(map(len, description.lists_by_key.values()), default=None)
-    members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
-    members["has_program_clocks"] = members["records_syncs"] = members["can_be_watched"] = not description.addresses
-    members["assertions"], members["http"] = description.assertions, description.http
-    members["runs_scripts"], members["cluster_scripts"] = not description.addresses, description.cluster_scripts
-    members["survived_faults"] = parse_survived_faults(description.survives)
-    members["operator_commands"] = {"promote": description.promote, "rejoin": description.rejoin}
-    members["measured"] = description.measured
-    members["maintenance"] = description.maintenance
-    members["search_options"] = description.search_options
-    members["consistency"] = description.consistency
-    members["workload_defaults"] = queue_options(description, methods, document)
-    members["may_promise_less"] = not is_builtin and "consistency" not in description.model_fields_set
-    members["record_name"] = description.record_name
-    members["is_embedded"] = description.is_embedded
-    members["needs_docker"] = bool(description.compose)
-    members["routers"] = tuple(description.routers)
+    members: dict[str, Any] = {
+        "path": path,
+        "description": description,
+        "methods": methods,
+        "Options": options,
+        "client_class": source,
+        "client_kind": client,
+        "uses_request_ids": client.uses_request_ids,
+        "functions_without_request_id": client.functions_without_request_id,
+        "replicas": len(description.replicas or description.addresses) or None,
+        "listed_replicas": min(map(len, description.lists_by_key.values()), default=None),
+        "changes_members": bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset()),
+        "survived_faults": parse_survived_faults(description.survives),
+        "operator_commands": {"promote": description.promote, "rejoin": description.rejoin},
+        "workload_defaults": queue_options(description, methods, document),
+        "may_promise_less": not is_builtin and "consistency" not in description.model_fields_set,
+        "needs_docker": bool(description.compose),
+        "routers": tuple(description.routers),
+        "leader_role": description.leader_name,
+        **dict.fromkeys(
+            ("has_program_clocks", "records_syncs", "can_be_watched", "runs_scripts"), not description.addresses
+        ),
+        **{name: getattr(description, name) for name in _COPIED_FROM_DESCRIPTION},
+    }
     needs_real_time = description.role_port or description.routers or not client.runs_in_virtual_time
     if (description.run or description.kinds) and not needs_real_time:
         members["clusters"] = ("local", "simulated")
@@ -228,7 +242,6 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         members["membership_requirements"] = "a description without `kinds`"
     if description.addresses:
         members |= {"is_attached": True, "begin_run_erases": True}
-    members["leader_role"] = description.leader_name
     if description.start:
         members["replicas"] = len(replica_lines(description.start))
         return type(path.stem, (StartLinesSystem,), members)

@@ -35,7 +35,7 @@ from rashomon.harness.clusters.failed_starts import FailedStart
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, records
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.place import Place
+from rashomon.harness.systems.place import Place, Programs
 from rashomon.secrets.redact import redact_for_processes
 
 Say = Callable[[str], object]
@@ -240,11 +240,8 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
         from rashomon.harness.clusters.hosts.docker.detached_project import run_in_container
 
         return run_in_container(record, replica, command)
-    run = {"command": list(command)}
     network, namespace = record.children[NETWORK].pid, record.facts["namespaces"][replica]
-    hosts = record.data / "hosts"
     directory = record.data / replica
-    user = record.facts["users"][replica]
     temporary: Path | None = Place(replica, replica, 0, 0, directory).temporary
     view = None
     if "data_paths" in record.facts:
@@ -252,21 +249,19 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
         temporary = None
         view = PrivateViews(record.data, directory, record.facts["data_paths"]).new_view(replica)
     variables = record.facts["environments"][replica]
+    programs = Programs(
+        {"command": list(command)}, variables, directory, record.facts["users"][replica], temporary=temporary
+    )
     inside = inside_command(
         network,
         namespace,
-        run,
-        hosts=hosts,
-        directory=directory,
-        user=user,
-        temporary=temporary,
-        variables=variables,
+        programs,
+        hosts=record.data / "hosts",
         interactive=True,
         view=view,
         shared_view=record.facts.get("shared_view"),
     )
-    environment = {**os.environ, **variables}
-    return subprocess.run(inside, env=environment, check=False).returncode
+    return subprocess.run(inside, env={**os.environ, **variables}, check=False).returncode
 
 
 def _names_of(record: ClusterRecord, replica: str) -> list[str]:

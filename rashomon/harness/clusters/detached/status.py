@@ -112,16 +112,13 @@ def find_address(kind: DetachedKind, record: ClusterRecord | None, target: str) 
 
 def _wait_for_leader(kind: DetachedKind, record: ClusterRecord | None) -> str:
     """Wait for a leader that is not isolated, and return its URL."""
-    address = ""
 
-    def find() -> bool:
-        nonlocal address
+    def find() -> str:
         replicas, state = kind.replicas(record), read_state(kind.controller_record(record))
         leader = current_leader(_statuses(replicas), state["isolated"])
-        address = next((replica.address for replica in replicas if replica.place.replica == leader), "")
-        return bool(address)
+        return next((replica.address for replica in replicas if replica.place.replica == leader), "")
 
-    if not wait_until(find, LEADER_SECONDS, 0.2):
+    if not (address := wait_until(find, LEADER_SECONDS, 0.2)):
         raise ClusterError(
             f"no replica that can reach a majority became the leader within {LEADER_SECONDS:g} s: see `rashomon status`"
         )

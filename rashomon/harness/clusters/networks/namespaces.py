@@ -170,21 +170,9 @@ class Namespaces(ClusterNetwork):
         """
         wire = self._children.get(NETWORK)
         assert wire is not None
+        hosts = self._children.directory / "hosts"
         return inside_command(
-            wire.pid,
-            self._namespaces[member],
-            programs.commands,
-            hosts=self._children.directory / "hosts",
-            directory=programs.folder,
-            user=programs.user,
-            prepare=programs.prepare,
-            temporary=programs.temporary,
-            variables=programs.environment,
-            view=view,
-            shared_view=self._shared_view,
-            daemons=programs.project is not None,
-            open_input=programs.has_open_input,
-            files=programs.files,
+            wire.pid, self._namespaces[member], programs, hosts=hosts, view=view, shared_view=self._shared_view
         )
 
     def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:

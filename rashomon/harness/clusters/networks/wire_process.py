@@ -9,7 +9,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from concurrent.futures import TimeoutError as FutureTimeoutError
 from contextlib import suppress
@@ -35,6 +35,7 @@ from rashomon.harness.clusters.executables import executable_command
 from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.place import Programs
 
 EXECUTABLES_DIRECTORY = Path(__file__).parents[1] / "executables"
 """The directory that contains the programs `wire.py` and `inside.py`."""
@@ -54,7 +55,7 @@ def why_no_namespaces() -> str | None:
         if not first:
             return last_line(network.stderr.read()) or f"exit code {network.wait()}"
         namespace, hosts = json.loads(first)["namespaces"]["n1"], Path("/etc/hosts")
-        inside = inside_command(network.pid, namespace, {"nothing": ["true"]}, hosts=hosts, directory=Path("/"))
+        inside = inside_command(network.pid, namespace, Programs({"nothing": ["true"]}, {}, Path("/")), hosts=hosts)
         done = subprocess.run(inside, capture_output=True, text=True, check=False)
         network.stdin.close()
         return last_line(done.stderr) or f"exit code {done.returncode}" if done.returncode else None
@@ -63,20 +64,12 @@ def why_no_namespaces() -> str | None:
 def inside_command(
     network: int,
     namespace: int,
-    run: Mapping[str, Sequence[str]],
+    programs: Programs,
     *,
     hosts: Path,
-    directory: Path,
-    user: str = "",
-    prepare: str = "",
-    temporary: Path | None = None,
-    variables: Iterable[str] = (),
     interactive: bool = False,
     view: Mapping[str, Any] | None = None,
     shared_view: int | None = None,
-    daemons: bool = False,
-    open_input: bool = False,
-    files: Sequence[int] = (),
 ) -> list[str]:
     """Return the command line that runs programs in a network namespace, using `inside.py`. `network` is the pid of
     `wire.py`.
@@ -85,18 +78,18 @@ def inside_command(
         "network": network,
         "namespace": namespace,
         "hosts": str(hosts),
-        "folder": str(directory),
-        "user": user,
-        "prepare": prepare,
-        "temporary": str(temporary or ""),
-        "variables": list(variables),
-        "run": run,
+        "folder": str(programs.folder),
+        "user": programs.user,
+        "prepare": programs.prepare,
+        "temporary": str(programs.temporary or ""),
+        "variables": list(programs.environment),
+        "run": programs.commands,
         "interactive": interactive,
         "view": view,
         "shared_view": shared_view,
-        "daemons": daemons,
-        "open_input": open_input,
-        "files": files,
+        "daemons": programs.project is not None,
+        "open_input": programs.has_open_input,
+        "files": programs.files,
     }
     return [*executable_command("inside"), json.dumps(config)]
 

@@ -247,6 +247,4 @@ class PatientFinalReads:
 
 
 def _has_any_key(event: Event, keys: Collection[str]) -> bool:
-    if event["process"] == NEMESIS:
-        return False
-    return any(key in keys for key in keys_of(operation_of(event)))
+    return event["process"] != NEMESIS and any(key in keys for key in keys_of(operation_of(event)))

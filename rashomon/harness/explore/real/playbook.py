@@ -94,16 +94,21 @@ class CatchUpRun(NamedTuple):
     """Faults with `for_seconds`, one after the other. In a system without a leader, the last hits each replica in turn."""
 
 
+def _read_patterns(section: str) -> dict[str, FaultPattern]:
+    """Read the patterns in a section of the playbook. A pattern without other fields may list only its faults."""
+    return {
+        name: FaultPattern(**fields) if "faults" in fields else FaultPattern(fields)
+        for name, fields in _PLAYBOOK[section].items()
+    }
+
+
 CATCH_UP_RUNS = {kind: CatchUpRun(**fields) for kind, fields in _PLAYBOOK["catch_up_runs"].items()}
 POINT_RUNS = {name: PointRun(**fields) for name, fields in _PLAYBOOK["point_runs"].items()}
-PATTERNS = {
-    name: FaultPattern(**fields) if "faults" in fields else FaultPattern(fields)
-    for name, fields in _PLAYBOOK["patterns"].items()
-}
-OPTIONAL_PATTERNS = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_patterns"].items()}
-MILD_LATENCY = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["mild_latency"].items()}
-LATE_TAKEOVER = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["late_takeover"].items()}
-PROMOTIONS = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["promotions"].items()}
+PATTERNS = _read_patterns("patterns")
+OPTIONAL_PATTERNS = _read_patterns("optional_patterns")
+MILD_LATENCY = _read_patterns("mild_latency")
+LATE_TAKEOVER = _read_patterns("late_takeover")
+PROMOTIONS = _read_patterns("promotions")
 (BALLAST_RUN,) = _PLAYBOOK["ballast_run"]
 BALLAST_PATTERNS = [FaultPattern(**fields) for fields in _PLAYBOOK["ballast_run"][BALLAST_RUN]]
 FIRST_OF_THEIR_KIND: Sequence[str] = _PLAYBOOK["first_of_their_kind"]

@@ -48,13 +48,11 @@ def point_run(
     hits_only_replicas = options.get("target") == "all"
     if (run.is_alone and not subject.can_be_alone) or (hits_only_replicas and plan.has_independent_replicas):
         return None
-    options["trigger"] = {"call": [ANY]}
-    if postponed:
-        options["trigger"]["postponed"] = list(postponed[:MAX_POINTS])
-    if preferred:
-        options["trigger"]["preferred"] = list(preferred[:MAX_CALL_PATTERNS])
-    if avoided:
-        options["trigger"]["avoided"] = list(avoided[:MAX_CALL_PATTERNS])
+    order = postponed[:MAX_POINTS], preferred[:MAX_CALL_PATTERNS], avoided[:MAX_CALL_PATTERNS]
+    options["trigger"] = {
+        "call": [ANY],
+        **{key: list(points) for key, points in zip(_ORDER_KEYS, order, strict=True) if points},
+    }
     choice = _without_faults(plan, seconds, seed)
     if run.avoids_transfers and choice.has_maintenance:
         lowered = subject.search_options.keys() - subject.system_options.keys() - subject.explore.options.keys()

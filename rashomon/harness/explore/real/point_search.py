@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.checkers.text.finding_text import first_line
@@ -29,19 +29,18 @@ _RUNS_BEFORE_MISSED_POINTS = 5
 """The first runs try the risky points. Each run learns again which points are minor, so these would otherwise wait forever."""
 
 
+@dataclass
 class PointSearch:
     """The `TargetedSearch` for bugs at crash points."""
 
+    plans: Sequence[Plan]
+    state: SearchState
     purposes: tuple[Purpose, ...] = ("points",)
-
-    def __init__(self, plans: Sequence[Plan], state: SearchState) -> None:
-        self._plans = plans
-        self._state = state
 
     def why_unavailable(self, subject: int) -> str | None:
         """Return why the machine or the kind of cluster has no crash points, if the campaign would allow them."""
-        choices = filter(None, (point_run(self._plans[subject], name, RUN_SECONDS, 1) for name in POINT_RUNS))
-        reasons = [self._plans[subject].subject.why_impossible(choice) for choice in choices]
+        choices = filter(None, (point_run(self.plans[subject], name, RUN_SECONDS, 1) for name in POINT_RUNS))
+        reasons = [self.plans[subject].subject.why_impossible(choice) for choice in choices]
         return reasons[0] if reasons and all(reasons) else None
 
     def has_points(self, subject: int) -> bool:
@@ -64,7 +63,7 @@ class PointSearch:
             round_number, index = divmod(progress.runs, len(turns))
             return not progress.is_promising, round_number, turns[index]
 
-        candidates = (trial for subject in range(len(self._plans)) for trial in self._candidates(subject))
+        candidates = (trial for subject in range(len(self.plans)) for trial in self._candidates(subject))
         yield from sorted(candidates, key=order)
 
     def promising_trials(self) -> Iterator[Trial]:
@@ -72,16 +71,16 @@ class PointSearch:
         return (trial for trial in self.trials() if self._progress(trial.subject, trial.words).is_promising)
 
     def _candidates(self, subject: int) -> Iterator[Trial]:
-        plan = self._plans[subject]
-        has_files = any(event.subject == subject and "file" in event.trigger for event in self._state.moments)
+        plan = self.plans[subject]
+        has_files = any(event.subject == subject and "file" in event.trigger for event in self.state.moments)
         if plan.subject.system.has_local_files and not has_files:
             return
-        seconds = RUN_SECONDS if self._state.point_runs else _FIRST_RUN_SECONDS
+        seconds = RUN_SECONDS if self.state.point_runs else _FIRST_RUN_SECONDS
         for name in POINT_RUNS:
             progress = self._progress(subject, name)
             if progress.is_over:
                 continue
-            seed = rng_for(self._state.seed, name, progress.runs).randrange(1, 1_000_000)
+            seed = rng_for(self.state.seed, name, progress.runs).randrange(1, 1_000_000)
             preferred = [] if POINT_RUNS[name].is_specialized else self._missed(subject)
             postponed = self._postponed(subject, name)
             choice = point_run(plan, name, seconds, seed, postponed, preferred, self._avoided(subject, name))
@@ -91,7 +90,7 @@ class PointSearch:
 
     def _completed(self, subject: int, name: str, choice: RunChoice) -> RunChoice | None:
         """Add the ballast, the values and the partly written files that earlier runs allow."""
-        plan = self._plans[subject]
+        plan = self.plans[subject]
         run = POINT_RUNS[name]
         if run.state:
             return with_long_writes(plan, choice, run.state)
@@ -105,9 +104,9 @@ class PointSearch:
         return any(self._progress(subject, other).fails_with_partial_writes for other in names)
 
     def _with_ballast(self, subject: int, choice: RunChoice) -> RunChoice | None:
-        if not (mib := mib_between_crashes(self._plans[subject], self._state, subject)):
+        if not (mib := mib_between_crashes(self.plans[subject], self.state, subject)):
             return None
-        replicas = 1 if works_alone(self._state, subject) else choice.replicas
+        replicas = 1 if works_alone(self.state, subject) else choice.replicas
         return replace(choice.with_ballast(mib).lasting_at_most(_SECONDS_AFTER_BALLAST), replicas=replicas)
 
     def _postponed(self, subject: int, name: str) -> list[str]:
@@ -135,10 +134,10 @@ class PointSearch:
         return sorted({*total.seen} - {*total.tried})
 
     def _progress(self, subject: int, name: str) -> PointProgress:
-        return self._state.point_runs.get(f"{subject} {name}", PointProgress())
+        return self.state.point_runs.get(f"{subject} {name}", PointProgress())
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
-        progress = self._state.point_runs.setdefault(trial.pattern_key, PointProgress())
+        progress = self.state.point_runs.setdefault(trial.pattern_key, PointProgress())
         progress.runs += 1
         progress.has_passed |= outcome.verdict == "valid"
         if trial.choice.replicas != 1 and has_only_stale_reads(trial, outcome):  # a single replica cannot lag
@@ -177,7 +176,7 @@ class PointSearch:
                 other.is_over = True
 
     def _occurs_without_points(self, subject: int, damage: Damage) -> bool:
-        others = (other for other in self._state.sightings if other.key.subject == subject and not other.choice.points)
+        others = (other for other in self.state.sightings if other.key.subject == subject and not other.choice.points)
         return any((other.damage.cause, other.damage.faults) == (damage.cause, damage.faults) for other in others)
 
     def _record_with_ballast(self, trial: Trial, outcome: RunOutcome, progress: PointProgress) -> None:
@@ -193,7 +192,7 @@ class PointSearch:
                 other.is_promising = False
 
     def _stored_progress(self, subject: int, names: Sequence[str]) -> list[PointProgress]:
-        return [self._state.point_runs.setdefault(f"{subject} {name}", PointProgress()) for name in names]
+        return [self.state.point_runs.setdefault(f"{subject} {name}", PointProgress()) for name in names]
 
 
 def _loses_power(name: str) -> bool:

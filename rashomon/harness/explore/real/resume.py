@@ -141,9 +141,8 @@ def _digests(subjects: Sequence[Subject]) -> Digests:
                 digests[name] += digest
     for system in (subject.cases[0].system for subject in subjects):
         if system.command:
-            digests[Path(system.command[0]).name] = digests.get(Path(system.command[0]).name, "") + hash_command(
-                system.command
-            )
+            name = Path(system.command[0]).name
+            digests[name] = digests.get(name, "") + hash_command(system.command)
     return digests | digest_classes(case for subject in subjects for case in subject.cases)
 
 

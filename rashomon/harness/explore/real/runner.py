@@ -126,8 +126,7 @@ class SearchRunner:
         However short the time is, one run is executed, so that earlier invocations never decide the verdict alone.
         The runs of flows share the time, and end with it.
         """
-        state = self.search.state
-        save_state(self.directory, state, self.search.subjects)
+        self._save()
         with (
             self._capacity.measuring(),
             closing(self._workers),
@@ -151,11 +150,14 @@ class SearchRunner:
         self._record_check_violations()
         self.search.patterns.give_back([*self._interrupted, *self.search.confirmations.pending])
         self.search.confirmations.postpone()
-        save_state(self.directory, state, self.search.subjects)
+        self._save()
         if self._worker_error and not self.interrupt.is_set():
             raise self._worker_error
-        have_all_failed = self._failures == self._new_runs < len(state.runs)
+        have_all_failed = self._failures == self._new_runs < len(self.search.state.runs)
         return self._failures if have_all_failed or self._failures >= _MAX_CONSECUTIVE_FAILURES else 0
+
+    def _save(self) -> None:
+        save_state(self.directory, self.search.state, self.search.subjects)
 
     def _record_check_violations(self) -> None:
         """Count the check of a client as a run unless the search has found the same without faults. Repeats keep its load."""
@@ -181,7 +183,6 @@ class SearchRunner:
             self._run_alone(trial)
 
     def _measure_systems(self) -> None:
-        state = self.search.state
         for plan in self.search.plans:
             has_time = self._seconds_left >= FAILOVER_LIMIT_SECONDS and not self.interrupt.is_set()
             if has_time and not plan.learned.measured and can_be_measured(plan):
@@ -192,7 +193,7 @@ class SearchRunner:
                     self.display.remark(f"Nothing was measured, so faults have their usual lengths: {error}")
                     continue
                 plan.learned.adopt(measured)
-                save_state(self.directory, state, self.search.subjects)
+                self._save()
                 self.display.remark(f"To save that time, add `measured: {as_flow_yaml(measured.as_keys)}`")
 
     def _play_scenes(self) -> None:
@@ -373,7 +374,7 @@ class SearchRunner:
             return
         if not self.interrupt.is_set():
             self.search.record(trial, outcome)
-            save_state(self.directory, self.search.state, self.search.subjects)
+            self._save()
             self.display.acceptance(outcome)
         if crash := crash_in_value_test(outcome):
             self.display.title(with_verdict(trial))
@@ -468,7 +469,7 @@ class SearchRunner:
         max_clients = plan.learned.max_clients
         search.record(trial, outcome)
         search.state.seconds = round(self._seconds_before + self._time.used_seconds, 3)
-        save_state(self.directory, search.state, self.search.subjects)
+        self._save()
         self.display.outcome(trial, outcome, plan, max_clients)
         if self._new_runs == _RUNS_BEFORE_ESTIMATE and not any(search.races.trials()):  # a flow has no fixed length
             runs_left = self.budget.runs and self.budget.runs - self._new_runs

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import accumulate, pairwise, starmap
 
 from rashomon.harness.diagnosis.fault_kinds import NETWORK
 from rashomon.harness.explore.real.choice import FaultItem, RunChoice, Stage, schedule_of, split_named
@@ -120,12 +121,8 @@ def completed_patterns(trial: Trial, injections: int) -> list[Trial]:
 
 
 def _injections_by_stage(choice: RunChoice) -> list[range]:
-    ranges = []
-    first = 1
-    for stage in single_stages(choice):
-        ranges.append(range(first, first + _injections(stage.faults)))
-        first = ranges[-1].stop
-    return ranges
+    counts = (_injections(stage.faults) for stage in single_stages(choice))
+    return list(starmap(range, pairwise(accumulate(counts, initial=1))))
 
 
 def _ends_of_stages(choice: RunChoice) -> list[float]:

@@ -7,6 +7,7 @@ than a step. `rashomon.harness.engine.request_steps` executes the steps.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from itertools import product
 from typing import Any
 
@@ -25,24 +26,24 @@ _DOWN_SECONDS = 0.5
 _MAX_EXCHANGES = 40
 
 
+@dataclass
 class StepSearch:
-    """The `TargetedSearch` for bugs at the steps of a request."""
+    """The `TargetedSearch` for bugs at the steps of a request. It replaces a system's item of `plans` when it has
+    watched a request of that system.
+    """
 
+    plans: list[Plan]
+    state: SearchState
     purposes: tuple[Purpose, ...] = ("step",)
 
-    def __init__(self, plans: list[Plan], state: SearchState) -> None:
-        """Create the search. It replaces a system's item of `plans` when it has watched a request of that system."""
-        self._plans = plans
-        self._state = state
-
     def trials(self) -> Iterator[Trial]:
-        for number, plan in enumerate(self._plans):
-            for name, choice in step_runs(plan, self._state.exchanges.get(number, ())).items():
-                if f"{number} {name}" not in self._state.step_runs:
+        for number, plan in enumerate(self.plans):
+            for name, choice in step_runs(plan, self.state.exchanges.get(number, ())).items():
+                if f"{number} {name}" not in self.state.step_runs:
                     yield Trial("step", number, choice, name)
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
-        state, plans = self._state, self._plans
+        state, plans = self.state, self.plans
         state.step_runs.append(trial.pattern_key)
         if outcome.exchanges and trial.subject not in state.exchanges:
             state.exchanges[trial.subject] = list(outcome.exchanges)

@@ -228,7 +228,7 @@ class HttpDescription(DescriptionPart):
             create = None
             if operation.create:
                 create = self._operation_for_client(name, operation.model_copy(update=dict(operation.create)))
-            exists = [pattern.model_dump() for pattern in operation.exists]
+            exists = _dumped(operation.exists)
             yield name, creation.with_creation(self._operation_for_client(name, operation), create, exists)
         for index, request in enumerate(self.setup):
             name = setup_function(index)
@@ -249,10 +249,10 @@ class HttpDescription(DescriptionPart):
             "result_text": operation.result_text,
             "result_base64": operation.result_base64,
             "has_variables": self.learned,
-            "refused": [pattern.model_dump() for pattern in operation.refused],
-            "missing": [pattern.model_dump() for pattern in operation.missing],
-            "acknowledged": [pattern.model_dump() for pattern in operation.acknowledged],
-            "mismatch": [pattern.model_dump() for pattern in operation.mismatch],
+            "refused": _dumped(operation.refused),
+            "missing": _dumped(operation.missing),
+            "acknowledged": _dumped(operation.acknowledged),
+            "mismatch": _dumped(operation.mismatch),
             "compares_null": operation.compares_null,
             "results": operation.model_dump(mode="json", include={"results"})["results"],
             "passes_on": sorted({used for other in self.operations for used in self._taken_from(other).get(name, ())}),
@@ -357,6 +357,10 @@ class HttpDescription(DescriptionPart):
 
 def _saved_by(requests: Iterable[HttpRequest]) -> set[str]:
     return {name for request in requests for name in request.save}
+
+
+def _dumped(patterns: Iterable[DescriptionPart]) -> list[dict[str, Any]]:
+    return [pattern.model_dump() for pattern in patterns]
 
 
 def _check_action(
