@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
-from typing import Any
 
 from pydantic import Field, model_validator
 
@@ -12,7 +11,7 @@ from rashomon.faults.claims import Skew
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.parallel import in_parallel
-from rashomon.faults.probing import Measurements, measure_replicas, other_fault
+from rashomon.faults.probing import Measurements, ReplicaMeasurement, measure_replicas, other_fault
 from rashomon.faults.program_clocks import ClockObservation, ProgramClocks, ShiftedClock, program_clocks_of
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
@@ -235,7 +234,7 @@ class _ClockError:
         if abs(self._expected - if_not_set) <= 2 * self._tolerance:
             self.unknown_reason = f"it is too early to see whether the clock of {replica} was set"
 
-    def measurement(self) -> tuple[dict[str, Any], bool]:
+    def measurement(self) -> ReplicaMeasurement:
         """Return the measurement, and whether the clock shows the expected time within the tolerance."""
         measurement = {"ahead_seconds": round(self._shown, 3), "expected_seconds": round(self._expected, 3)}
         return measurement, abs(self._shown - self._expected) <= self._tolerance

@@ -22,7 +22,7 @@ from rashomon.faults.claims import ReplicaClaim, combine_disk_states
 from rashomon.faults.cluster import DiskProbe, DiskState
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
-from rashomon.faults.probing import Measurements, measure_replicas
+from rashomon.faults.probing import Measurements, ReplicaMeasurement, measure_replicas
 from rashomon.faults.processes import measure_running
 from rashomon.faults.real_disks import real_disks_of, why_no_local_files
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
@@ -125,7 +125,7 @@ class DiskFault(Fault):
             others = context.disks.activity(replica).claimants - {injection.number}
             return f"another fault affects the disk of {replica} too" if others else None
 
-        def measure(replica: str) -> tuple[dict[str, Any], bool]:
+        def measure(replica: str) -> ReplicaMeasurement:
             if disks := real_disks_of(context.cluster):
                 state = disks.calls(replica).state
                 return dict(vars(state)), (combine_disk_states([self._disk(), state]) == state) == faulty

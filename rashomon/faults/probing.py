@@ -80,6 +80,10 @@ class Measurements:
         return Evidence(self.effective, sentence.format(self.ratio) + skipped, self.measured)
 
 
+ReplicaMeasurement = tuple[dict[str, Any], bool]
+"""What was measured on a replica, and whether that is as expected."""
+
+
 @dataclass(frozen=True)
 class ExpectedPing:
     """The expected result of pinging a link, and how many attempts to make."""
@@ -271,7 +275,7 @@ def measure_replicas(
     context: FaultContext,
     replicas: Sequence[str],
     obstacle: Callable[[str], str | None],
-    measure: Callable[[str], tuple[dict[str, Any], bool]],
+    measure: Callable[[str], ReplicaMeasurement],
 ) -> Measurements:
     """Apply a measurement to each replica, skipping replicas that other faults interfere with.
 

@@ -15,7 +15,7 @@ from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.membership import rejoin
 from rashomon.faults.parallel import in_parallel, results_by_item
 from rashomon.faults.partial_writes import NO_PARTIAL_WRITES, PartialFile, PartialWrites, StateChoice
-from rashomon.faults.probing import Measurements, measure_replicas, other_fault
+from rashomon.faults.probing import Measurements, ReplicaMeasurement, measure_replicas, other_fault
 from rashomon.faults.real_disks import EVENT_FIELDS, real_disks_of
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
@@ -80,7 +80,7 @@ class ProcessFault(Fault):
             changing = context.replicas.activity(replica).changing
             return f"another fault affects {replica}" if others or changing else None
 
-        def measure(replica: str) -> tuple[dict[str, Any], bool]:
+        def measure(replica: str) -> ReplicaMeasurement:
             measured = context.cluster.state(replica)
             if not silent:
                 return {"state": measured}, measured == state
@@ -309,7 +309,7 @@ class Wipe(ProcessFault):
                 return f"it is not known whether {replica} had stored anything"
             return f"another fault affects {replica}" if context.replicas.activity(replica).changing else None
 
-        def measure(replica: str) -> tuple[dict[str, Any], bool]:
+        def measure(replica: str) -> ReplicaMeasurement:
             state = context.cluster.state(replica)
             smaller: bool = wiped[replica]["bytes_after"] < wiped[replica]["bytes_before"]
             return {"state": state, **wiped[replica]}, state == "down" and smaller
@@ -334,7 +334,7 @@ def _is_at_crash_point(context: FaultContext) -> bool:
 def measure_running(context: FaultContext, injection: Injection) -> Measurements:
     """Check that the targets are up and respond. Each gets three attempts, because it may have just started."""
 
-    def measure(replica: str) -> tuple[dict[str, Any], bool]:
+    def measure(replica: str) -> ReplicaMeasurement:
         state = context.cluster.state(replica)
         responds = any(context.cluster.status(replica) is not None for _ in range(3) if not _is_at_crash_point(context))
         return {"state": state, "answers": responds}, state == "up" and responds

@@ -17,7 +17,7 @@ from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Injection, RunContext
 from rashomon.faults.parallel import in_parallel
-from rashomon.faults.probing import Measurements, measure_replicas, other_fault
+from rashomon.faults.probing import Measurements, ReplicaMeasurement, measure_replicas, other_fault
 from rashomon.faults.processes import ProcessFault
 from rashomon.faults.real_disks import is_left_out, real_disks_of
 from rashomon.faults.scripts import wait_until_whole
@@ -288,7 +288,7 @@ class Upgrade(Restart):
         if self.options.rolling or not evidence.effective:
             return evidence
 
-        def measure(replica: str) -> tuple[dict[str, Any], bool]:
+        def measure(replica: str) -> ReplicaMeasurement:
             has_options = _cluster_of(context).runs_with(replica, self.options.to)
             return {"has_new_options": has_options}, has_options
 

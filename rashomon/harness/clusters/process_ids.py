@@ -127,7 +127,7 @@ def _boot() -> str:
     """Return the ID of the current boot. Process start times are relative to the boot, so they are unique only together
     with this ID.
     """
-    return (_PROC / "sys" / "kernel" / "random" / "boot_id").read_text("ascii").strip()
+    return (_PROC / "sys/kernel/random/boot_id").read_text("ascii").strip()
 
 
 def _info_from_ps(pid: int) -> _ProcessInfo | None:

@@ -104,6 +104,11 @@ class ClusterRecord:
         return str(self.facts.get("folder", ""))
 
     @property
+    def is_from_here(self) -> bool:
+        """Whether the cluster was started in the current directory."""
+        return self.folder == current_directory()
+
+    @property
     def title(self) -> str:
         """The name of the cluster's system in messages."""
         return str(self.facts.get("title") or Path(self.facts.get("system", "a cluster")).name)
@@ -226,7 +231,7 @@ def records() -> Iterator[ClusterRecord]:
 def find_detached(kind: str) -> ClusterRecord | None:
     """Return the record of a detached cluster of this kind, or None. A cluster of the current directory is preferred."""
     detached = [record for record in records() if record.kind == kind and record.owner is None]
-    return min(detached, key=lambda record: record.folder != current_directory(), default=None)
+    return min(detached, key=lambda record: not record.is_from_here, default=None)
 
 
 def try_lock(name: str) -> IO[str] | None:

@@ -291,7 +291,7 @@ class ReplicaSet:
         with self._locks[replica]:
             self._notice_death(replica, is_starting=True)
             if replica in self._dead and not self._may_stay_down(replica) and (death := self._death_of(replica)):
-                raise ClusterError(death.sentence, replica=replica, exit_code=death.exit_code)
+                raise _as_error(death)
         return self.state(replica) == "up" and bool(self.unfinished_step(replica) or self.status(replica) is None)
 
     def unfinished_step(self, replica: str) -> str:
@@ -447,7 +447,7 @@ class ReplicaSet:
         def wait(condition: Callable[[], bool], seconds: float, poll_seconds: float = POLL_SECONDS) -> bool:
             def is_met() -> bool:
                 if death := self._death_of(replica):
-                    raise ClusterError(death.sentence, replica=replica, exit_code=death.exit_code)
+                    raise _as_error(death)
                 notices.report(lambda: f"{replica} is not ready{self.why_silent(replica)}")
                 return self._is_holding() or condition()
 
@@ -468,25 +468,28 @@ class ReplicaSet:
 
     def why_silent(self, replica: str) -> str:
         """Return details that may explain why a replica does not respond, to append to a message. May be empty."""
-        error, log = self.system.last_error, last_lines(self.host.end_of_log(replica), self.system.quoted_lines)
-        details = (f" ({error})" if error else "") + (f"; the log of {replica} ends with: {log}" if log else "")
+        error = self.system.last_error
+        details = (f" ({error})" if error else "") + self._quote_log(replica)
         return details + self.system.hint_for_silence(replica, self.host.listening_ports(replica))
 
     def slow_preparation(self, replica: str) -> ClusterError:
         """Return the error for a replica whose script `prepare` is still running after `ready_seconds`."""
-        log = last_lines(self.host.end_of_log(replica), self.system.quoted_lines)
         return ClusterError(
             f"`prepare` of {replica} did not end within {self.ready_seconds:g} s: fix the script, or raise `ready_seconds`"
-            + (f"; the log of {replica} ends with: {log}" if log else ""),
+            + self._quote_log(replica),
             replica=replica,
         )
+
+    def _quote_log(self, replica: str) -> str:
+        log = last_lines(self.host.end_of_log(replica), self.system.quoted_lines)
+        return f"; the log of {replica} ends with: {log}" if log else ""
 
     # Deaths
 
     def require_no_death(self) -> None:
         """Raise `ClusterError` if a replica has exited unexpectedly."""
         for death in self.deaths():
-            raise ClusterError(death.sentence, replica=death.replica, exit_code=death.exit_code)
+            raise _as_error(death)
 
     def deaths(self) -> list[Death]:
         """Return a `Death` for each unexpected exit of a replica since the last call. Replicas stopped by `kill` are
@@ -568,3 +571,7 @@ class ReplicaSet:
         if code and self.host.real_disks is not None:
             hint += self.host.real_disks.hint_for_exit(replica)
         return death._replace(reason=death.reason + hint)
+
+
+def _as_error(death: Death) -> ClusterError:
+    return ClusterError(death.sentence, replica=death.replica, exit_code=death.exit_code)

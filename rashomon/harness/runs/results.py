@@ -268,14 +268,11 @@ def saved_statuses(directory: Path) -> list[Event]:
     return list(SavedHistory(path)) if (path := directory / "statuses.jsonl").exists() else []
 
 
-def count_faults(injections: Iterable[RecordedInjection]) -> FaultCounts:
+def count_faults(injections: Sequence[RecordedInjection]) -> FaultCounts:
     """Count the injections, and how many of them were measured to have taken effect."""
-    injected = verified = ineffective = 0
-    for injection in injections:
-        injected += 1
-        verified += injection.proof == "verified"
-        ineffective += injection.had_no_effect
-    return FaultCounts(injected, verified, ineffective, unverified=injected - verified - ineffective)
+    verified = sum(injection.proof == "verified" for injection in injections)
+    ineffective = sum(injection.had_no_effect for injection in injections)
+    return FaultCounts(len(injections), verified, ineffective, unverified=len(injections) - verified - ineffective)
 
 
 def notes_in(events: Iterable[Event]) -> list[str]:

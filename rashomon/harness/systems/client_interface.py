@@ -127,9 +127,9 @@ class ClientInterface(ABC):
         """Return other values for the keys of a campaign's `clients` that this client cannot sustain on this machine."""
         return {}
 
-    @abstractmethod
     def problem_of_call(self, function: str, arguments: int) -> str | None:
         """Return why the client's method cannot be called with this many arguments, or None."""
+        return None
 
     @abstractmethod
     def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:

@@ -51,6 +51,7 @@ from rashomon.harness.systems.assertion import problem_of_assertions
 from rashomon.harness.systems.client_class import ClientClass
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
 from rashomon.harness.systems.description import Description, files_without_here
+from rashomon.harness.systems.executables.templates import as_text
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.own_errors import hint_for_private_files
 from rashomon.harness.systems.place import PING_SECONDS, Place, ProgramEnded, Programs, RunClients
@@ -340,7 +341,7 @@ class ExternalSystem(System):
     @property
     def option_variables(self) -> dict[str, str]:
         """The options as environment variables."""
-        return {name: _as_text(value) for name, value in self.options.model_dump().items()}
+        return {name: as_text(value) for name, value in self.options.model_dump().items()}
 
     @property
     def _python(self) -> str:
@@ -504,7 +505,3 @@ class ExternalSystem(System):
                     if source == replica:
                         raise
         return None
-
-
-def _as_text(value: Any) -> str:
-    return value if isinstance(value, str) else json.dumps(value)

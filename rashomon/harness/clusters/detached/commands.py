@@ -69,7 +69,7 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
 def require_none_up(kind: str) -> None:
     """Raise `ClusterError` if a running cluster prevents this directory from starting a cluster of this kind."""
     other = next(iter(_left_running(kind)), None)
-    if other is not None and other.folder == current_directory():
+    if other is not None and other.is_from_here:
         raise ClusterError(
             f"a {other.cluster_name} cluster is already up ({describe_origin(other)}): stop it with "
             f"`rashomon down --cluster {other.cluster_name}`"
@@ -85,7 +85,7 @@ def noting_failure(system: str) -> Iterator[None]:
     try:
         yield
     except BaseException:
-        if not any(record.folder == current_directory() for record in _left_running(None)):
+        if not any(record.is_from_here for record in _left_running(None)):
             failed_starts.keep(system)
         raise
 
@@ -94,19 +94,14 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
     """Stop the cluster and remove its data. Returns lines to print."""
     failed = _describe_failed_start()
     had_failed = failed_starts.forget_notes()
-    if had_failed and (others := _left_running(kind)) and others[0].folder != current_directory():
+    if had_failed and (others := _left_running(kind)) and not others[0].is_from_here:
         # A script that always calls `down` at its end must not stop someone else's cluster after its own `up` failed.
         return [
             f"nothing was stopped, because `rashomon up` failed in this directory; still up: {_list(others)} (if that is the "
             "only cluster, running `rashomon down` again stops it)"
         ]
     record = _choose(kind)
-    if (
-        kind is None
-        and record is not None
-        and DETACHED_KINDS[record.kind].is_shared
-        and record.folder != current_directory()
-    ):
+    if kind is None and record is not None and DETACHED_KINDS[record.kind].is_shared and not record.is_from_here:
         return [
             f"no cluster is up in this directory, but there are containers of {describe_origin(record)}: remove them with "
             "`rashomon down --cluster docker`"
@@ -150,7 +145,7 @@ def select_cluster(kind: str | None, say: Say, changes_it: bool = False) -> tupl
     if detached_kind is None or (record is None and not detached_kind.replicas(record)):
         raise BadInput("; ".join(_nothing_is_up(kind, _describe_failed_start())))
     if record is not None:
-        if changes_it and kind is None and detached_kind.is_shared and record.folder != current_directory():
+        if changes_it and kind is None and detached_kind.is_shared and not record.is_from_here:
             raise BadInput(
                 f"no cluster is up in this directory, but there are containers of {describe_origin(record)}: select "
                 "them with --cluster docker"
@@ -165,7 +160,7 @@ def _choose(kind: str | None) -> ClusterRecord | None:
     Raises `ClusterError` if this directory has no cluster and there are several clusters in other directories.
     """
     clusters = _left_running(kind)
-    if clusters and clusters[0].folder != current_directory() and len(clusters) > 1:
+    if clusters and not clusters[0].is_from_here and len(clusters) > 1:
         raise _ambiguous_cluster_error(clusters)
     return clusters[0] if clusters else None
 
@@ -180,15 +175,14 @@ def _left_running(kind: str | None) -> list[ClusterRecord]:
     """Return the records of the clusters that `rashomon up` left running, optionally only of one kind. Clusters of the
     current directory come first. Within each group, local clusters precede Docker clusters.
     """
-    here = current_directory()
     clusters = [
         record
         for record in records()
         if record.owner is None and record.kind in DETACHED_KINDS
-        if kind in (None, record.kind) or (kind == record.cluster_name and record.folder == here)
+        if kind in (None, record.kind) or (kind == record.cluster_name and record.is_from_here)
         if DETACHED_KINDS[record.kind].is_up(record)
     ]
-    return sorted(clusters, key=lambda record: (record.folder != here, DETACHED_KINDS[record.kind].is_shared))
+    return sorted(clusters, key=lambda record: (not record.is_from_here, DETACHED_KINDS[record.kind].is_shared))
 
 
 def _list(clusters: Iterable[ClusterRecord | FailedStart]) -> str:
@@ -201,7 +195,7 @@ def _announce_cluster(
     if record is None:
         if kind is not None and (unrecorded := kind.describe_unrecorded()):
             say(unrecorded)
-    elif record.folder != current_directory():
+    elif not record.is_from_here:
         say(f"no cluster is up in this directory; using {describe_origin(record)}")
     elif not only_if_elsewhere:
         say(f"the {record.cluster_name} cluster of {describe_origin(record)}")
@@ -322,8 +316,8 @@ def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_no
 def _choose_logs(last: bool) -> ClusterRecord | FailedStart | DetachedKind:
     """Return the source of the logs. The containers of docker-compose.yml are represented by their kind."""
     up = [] if last else _left_running("local")
-    if not last and all(record.folder != current_directory() for record in up):
-        has_own_containers = any(record.folder == current_directory() for record in _left_running("docker"))
+    if not last and all(not record.is_from_here for record in up):
+        has_own_containers = any(record.is_from_here for record in _left_running("docker"))
         if containers := DETACHED_KINDS["docker"] if has_own_containers else kind_without_record():
             return containers
     starts: list[ClusterRecord | FailedStart] = [

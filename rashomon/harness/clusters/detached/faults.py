@@ -12,7 +12,7 @@ from rashomon.harness.clusters.detached.commands import Say, select_cluster
 from rashomon.harness.clusters.detached.controller_client import FaultSummary, NotDelivered, send_request
 from rashomon.harness.clusters.detached.kinds import DetachedKind
 from rashomon.harness.clusters.process_ids import is_alive
-from rashomon.harness.clusters.records import ClusterRecord, current_directory, records
+from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.errors import BadInput
 
 _DELIVERY_SECONDS = 90.0
@@ -51,12 +51,12 @@ def _send(kind: str | None, request: Mapping[str, Any], say: Say) -> list[FaultS
 
 def _reject_during_run(kind: DetachedKind | None, record: ClusterRecord | None = None) -> None:
     """Raise `BadInput` if a run is using the selected cluster, or if the user probably means the cluster of a run."""
-    is_own = kind is not None and (record is None or record.folder == current_directory())
+    is_own = kind is not None and (record is None or record.is_from_here)
     for run in records():
         if run.owner is None or run.controller is not None or not is_alive(run.owner):
             continue
         is_shared = kind is not None and kind.is_shared and run.kind == kind.name
-        if is_shared or (not is_own and run.folder == current_directory()):
+        if is_shared or (not is_own and run.is_from_here):
             raise BadInput(
                 f"a run is using the {run.kind} cluster, or the cluster is still starting (process {run.owner.pid}): "
                 "wait for that command to end, because a fault by hand would invalidate the verdict of a run"

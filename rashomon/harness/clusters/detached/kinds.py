@@ -31,6 +31,10 @@ class DetachedReplica(NamedTuple):
     """The URL at which clients reach the replica through its proxy."""
     state: ReplicaState
 
+    @property
+    def name(self) -> str:
+        return self.place.replica
+
     def status(self) -> dict[str, Any] | None:
         """Return the status that the replica reports, or None if it does not respond."""
         return read_status(self.place) if self.state == "up" else None

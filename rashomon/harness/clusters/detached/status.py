@@ -81,11 +81,11 @@ def describe_builtin(
 ) -> list[str]:
     """Return lines with the address, state and role of each built-in replica, the faults, and a request to try."""
     state, statuses = read_state(kind.controller_record(record)), _statuses(replicas)
-    lines = [_line(replica, statuses[replica.place.replica], state) for replica in replicas]
-    lines += _describe_faults(state, {replica.place.replica: replica.state for replica in replicas})
+    lines = [_line(replica, statuses[replica.name], state) for replica in replicas]
+    lines += _describe_faults(state, {replica.name: replica.state for replica in replicas})
     lines += _describe_proxy(kind.proxy_server(record))
-    serving = [replica for replica in replicas if (statuses[replica.place.replica] or {}).get("run")]
-    if usable := [replica for replica in serving if replica.place.replica not in state["isolated"]]:
+    serving = [replica for replica in replicas if (statuses[replica.name] or {}).get("run")]
+    if usable := [replica for replica in serving if replica.name not in state["isolated"]]:
         lines.append(f"Try a write: curl -X PUT {usable[0].address}/kv/x -d 1")
     return lines
 
@@ -99,7 +99,7 @@ def find_address(kind: DetachedKind, record: ClusterRecord | None, target: str) 
     """Return the URL at which clients reach `target`: a replica's name, `leader` or `isolated`."""
     if target == "leader":
         return _wait_for_leader(kind, record)
-    addresses = {replica.place.replica: replica.address for replica in kind.replicas(record)}
+    addresses = {replica.name: replica.address for replica in kind.replicas(record)}
     if target == "isolated":
         isolated = read_state(kind.controller_record(record))["isolated"]
         if not isolated:
@@ -116,7 +116,7 @@ def _wait_for_leader(kind: DetachedKind, record: ClusterRecord | None) -> str:
     def find() -> str:
         replicas, state = kind.replicas(record), read_state(kind.controller_record(record))
         leader = current_leader(_statuses(replicas), state["isolated"])
-        return next((replica.address for replica in replicas if replica.place.replica == leader), "")
+        return next((replica.address for replica in replicas if replica.name == leader), "")
 
     if not (address := wait_until(find, LEADER_SECONDS, 0.2)):
         raise ClusterError(
@@ -127,11 +127,11 @@ def _wait_for_leader(kind: DetachedKind, record: ClusterRecord | None) -> str:
 
 def _statuses(replicas: Sequence[DetachedReplica]) -> dict[str, dict[str, Any] | None]:
     statuses = in_parallel(DetachedReplica.status, replicas)
-    return {replica.place.replica: status for replica, status in zip(replicas, statuses, strict=True)}
+    return {replica.name: status for replica, status in zip(replicas, statuses, strict=True)}
 
 
 def _line(replica: DetachedReplica, status: Mapping[str, Any] | None, state: FaultState) -> str:
-    name = replica.place.replica
+    name = replica.name
     start = f"{name:<4}{replica.address}  {replica.state:<7}"
     if status is None:
         return (start + ("not responding" if replica.state == "up" else "")).rstrip()

@@ -25,6 +25,7 @@ from rashomon.harness.clusters.disks.reach import power_reach, replica_values
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.clusters.disks.survey import Loss, LostFile, ReplicaSurvey, ValueSearch
 from rashomon.harness.history.crash_files import CrashFiles
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.text import list_first
@@ -244,8 +245,8 @@ class LocalDisks:
         return rows
 
     def _drop_failed_writes(self, replica: str) -> None:
-        if self.calls(replica).failed_syncs > self._disks[replica].dropped_syncs:
-            disk = self._disks[replica]
+        disk = self._disks[replica]
+        if self.calls(replica).failed_syncs > disk.dropped_syncs:
             with disk.files_lock, _discarding(replica):
                 disk.dropped_syncs = self.calls(replica).failed_syncs
                 loss = disk.files.drop_failed_writes()
@@ -349,9 +350,7 @@ class LocalDisks:
                 f"{', '.join(unaware)} did not exit after `corrupt`; a value that the client cannot parse may be "
                 "corrupted data, which counts as a violation if the client returns it as text"
             )
-        names_by_reason: dict[str, list[str]] = {}
-        for name, reason in sorted(self._kept.items()):
-            names_by_reason.setdefault(reason, []).append(name)
+        names_by_reason = grouped(sorted(self._kept), self._kept.__getitem__)
         if groups := [f"{', '.join(names)} ({reason})" for reason, names in names_by_reason.items()]:
             cause = "the power loss" if self._has_lost else "the failed syncs"
             notes.append(f"{cause} did not roll back files that could not be tracked: {redact('; '.join(groups))}")

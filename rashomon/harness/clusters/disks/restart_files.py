@@ -52,8 +52,8 @@ class RestartFiles:
     def save(self, target: Path) -> list[str]:
         """Write the files to a new directory, and return sentences on how they differ from the originals."""
         for directory in sorted({Path(), *self.directories, *(up for name in self.files for up in name.parents)}):
-            (target / _masked_path(directory)).mkdir(0o700, parents=True, exist_ok=True)
-        masked = [str(name) for name, file in self.files.items() if _write_masked(file, target / _masked_path(name))]
+            (target / redact(str(directory))).mkdir(0o700, parents=True, exist_ok=True)
+        masked = [str(name) for name, file in self.files.items() if _write_masked(file, target / redact(str(name)))]
         remarks = []
         if masked:
             names = list_first(masked, _MAX_LISTED)
@@ -119,10 +119,10 @@ def _entries(programs: Programs) -> Iterator[tuple[Path, Path]]:
         name = path.relative_to(programs.folder)
         if programs.project is None:
             yield name, path
-        elif ("/" / name).is_relative_to(programs.project):
-            yield ("/" / name).relative_to(programs.project), path
-        elif not any(map(("/" / name).is_relative_to, caches)):
-            yield Path(_OUTSIDE, name_in_project("/" / name, programs.project).lstrip("/")), path
+        elif (original := "/" / name).is_relative_to(programs.project):
+            yield original.relative_to(programs.project), path
+        elif not any(map(original.is_relative_to, caches)):
+            yield Path(_OUTSIDE, name_in_project(original, programs.project).lstrip("/")), path
     if programs.temporary and programs.temporary.exists():
         for path in _below(programs.temporary):
             # The other entries include the mount points for the machine's own /tmp, whose names are private.
@@ -168,10 +168,6 @@ def _write_masked(file: _CopiedFile, path: Path) -> bool:
             output.seek(offset)
             output.write(masked)
     return has_secrets
-
-
-def _masked_path(name: Path) -> str:
-    return redact(str(name))
 
 
 def _start_command(programs: Programs) -> str:

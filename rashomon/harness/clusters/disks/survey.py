@@ -158,8 +158,7 @@ class FileSurvey:
         self._reset_limits()
         lost = {file.name for file in loss.files}
         affected = (name for name in self._before if not lost.isdisjoint([name, *map(str, Path(name).parents)]))
-        after = {name: self._read_again(name) for name in affected if self._before[name]}
-        after = {name: content for name, content in after.items() if content is not None}
+        after = {name: content for name in affected if self._before[name] and (content := self._read_again(name))}
         for name, use in uses.items():
             is_untracked = name.startswith("/") or name in loss.kept
             if is_untracked and name not in self._before and (use.writes or use.has_unseen_changes):
@@ -228,7 +227,7 @@ def kind_of(name: str, head: bytes) -> FileKind:
         return "scratch"
     if not head or _CONTROL_BYTE.search(head):
         return "binary"
-    lines = [line for line in head.splitlines() if line.strip()]
-    if _LOGGED_READ.search(head) or 2 * sum(bool(_MESSAGE.search(line)) for line in lines) > len(lines):
+    lines = list(filter(bytes.strip, head.splitlines()))
+    if _LOGGED_READ.search(head) or 2 * len(list(filter(_MESSAGE.search, lines))) > len(lines):
         return "messages"
-    return "timestamps" if 2 * sum(bool(_TIME_OF_DAY.search(line)) for line in lines) > len(lines) else "text"
+    return "timestamps" if 2 * len(list(filter(_TIME_OF_DAY.search, lines))) > len(lines) else "text"

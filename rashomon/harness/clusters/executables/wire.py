@@ -90,6 +90,8 @@ _MAX_CONNECTIONS = 500_000
 _MAX_BACKLOG_SECONDS = 1.0  # queue limit of a bandwidth-limited link; further packets are dropped
 
 Address = bytes
+LinkAddresses = tuple[Address, Address]
+"""The addresses of a link's source and target."""
 Rule = dict[str, Any]
 
 
@@ -111,10 +113,10 @@ class PacketForwarder:
         self.namespaces: dict[str, int] = {}
         self.devices: dict[Address, int] = {}
         self.client_device: int | None = None
-        self.rules: dict[tuple[Address, Address], Rule] = {}
+        self.rules: dict[LinkAddresses, Rule] = {}
         self.upstreams: dict[bytes, Address] = {}
         """The member behind each proxy, by the proxy's address and port."""
-        self.relayed_links: set[tuple[Address, Address]] = set()
+        self.relayed_links: set[LinkAddresses] = set()
         """The links from those proxies to their members."""
         self.free_at: dict[tuple[Address, Address, bool], float] = {}
         """For each direction of a bandwidth-limited link, the time at which all its queued packets will have been sent.
@@ -128,19 +130,19 @@ class PacketForwarder:
         """The number of affected packets by link and effect, such as `n1->n2 lost`. Pings and probe messages are not
         counted.
         """
-        self.used_links: set[tuple[Address, Address]] = set()
+        self.used_links: set[LinkAddresses] = set()
         self.requests: Counter[Address] = Counter()
         """The number of data packets that the client has sent to each address. This is an upper bound on the number of
         requests.
         """
-        self.refusals: set[tuple[Address, Address]] = set()
+        self.refusals: set[LinkAddresses] = set()
         """The links whose target has refused a connection."""
         self.is_measurement = False
         """Whether the packet being forwarded belongs to a ping or a probe."""
         self.probe_ports: set[bytes] = set()
         self.pings: dict[tuple[str, int], bool] = {}
         """For the source address of each ping in progress, whether its request has arrived."""
-        self.reset_requests: Counter[tuple[Address, Address]] = Counter()
+        self.reset_requests: Counter[LinkAddresses] = Counter()
         self.timers: list[tuple[float, int, Callable[[], None]]] = []
         self.numbers = itertools.count()
         self.log: packet_log.PacketLog | None = None
@@ -275,14 +277,14 @@ class PacketForwarder:
         elif due is not None:
             self.write(target, packet)
 
-    def severity(self, link: tuple[Address, Address]) -> tuple[bool, bool]:
+    def severity(self, link: LinkAddresses) -> tuple[bool, bool]:
         """Rank the two links of a connection to a proxy: a link that is cut comes first, and then one with another fault."""
         rule = self.rules.get(link)
         modes = {rule["requests"]["mode"], rule["responses"]["mode"]} if rule else set()
         return not modes.isdisjoint(("drop", "refuse")), rule is not None
 
     def apply_packet_faults(
-        self, packet: bytes, target: int, link: tuple[Address, Address], due: float, rule: Rule
+        self, packet: bytes, target: int, link: LinkAddresses, due: float, rule: Rule
     ) -> float | None:
         """Lose, duplicate or delay a packet at random. `due` and the result are as the result of `apply_delays`."""
         if random.random() < rule["lost"]:
@@ -297,9 +299,7 @@ class PacketForwarder:
             self.call_at(copy_due, lambda: self.write(target, packet))
         return due
 
-    def apply_mode(
-        self, packet: bytes, start: int, link: tuple[Address, Address], is_response: bool, rule: Rule
-    ) -> bool:
+    def apply_mode(self, packet: bytes, start: int, link: LinkAddresses, is_response: bool, rule: Rule) -> bool:
         """Drop a packet, or refuse or reset its connection, if the rule says so. Returns whether the packet passes."""
         mode = rule["mode"]
         if mode == "drop" and rule["streams"] != "both" and _is_acknowledgment(packet, start):
@@ -318,7 +318,7 @@ class PacketForwarder:
         return True
 
     def apply_delays(
-        self, packet: bytes, start: int, link: tuple[Address, Address], is_response: bool, rule: Rule
+        self, packet: bytes, start: int, link: LinkAddresses, is_response: bool, rule: Rule
     ) -> float | None:
         """Apply the bandwidth limit and then the latency to a packet.
 
@@ -338,7 +338,7 @@ class PacketForwarder:
             due = max(due, now) + rule["latency_ms"] / 1000
         return due
 
-    def reset_connection(self, packet: bytes, start: int, link: tuple[Address, Address], is_response: bool) -> bool:
+    def reset_connection(self, packet: bytes, start: int, link: LinkAddresses, is_response: bool) -> bool:
         """Reset the connection of a packet, and return whether the packet passes. Every second request does, so that half
         of the affected operations take effect.
         """
@@ -365,13 +365,13 @@ class PacketForwarder:
         self.write(self.devices[packet[16:20]], _reset(packet, start, forward=True))
         self.write(self.devices[packet[12:16]], _reset(packet, start))
 
-    def link_name(self, link: tuple[Address, Address]) -> str:
+    def link_name(self, link: LinkAddresses) -> str:
         return f"{self.names[link[0]]}->{self.names[link[1]]}"
 
     def call_at(self, due: float, action: Callable[[], None]) -> None:
         heapq.heappush(self.timers, (due, next(self.numbers), action))
 
-    def count(self, link: tuple[Address, Address], effect: str) -> None:
+    def count(self, link: LinkAddresses, effect: str) -> None:
         if not self.is_measurement:
             self.counts[f"{self.link_name(link)} {effect}"] += 1
 

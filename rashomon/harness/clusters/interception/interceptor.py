@@ -156,7 +156,7 @@ class Interceptor:
         return self._files()
 
     def damage(self, **damage: Any) -> dict[str, Any]:
-        files = {name: path for volume in self._volumes for name, path in volume.files().items()}
+        files = {Path(name): path for name, path in self._files().items()}
         return asdict(damage_one_of(files, FileDamage(**damage)))
 
     def discard_trace(self) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import socket
 import threading
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -22,6 +21,7 @@ from rashomon.harness.clusters.interception import launcher, project
 from rashomon.harness.clusters.interception.interceptor import SOCKET
 from rashomon.harness.clusters.interception.project import Definition
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
+from rashomon.harness.files import short_socket_path
 from rashomon.harness.systems.interception import Interception
 
 _CONNECT_SECONDS = 30.0
@@ -161,11 +161,8 @@ class _InterceptorConnection:
         return response["result"]
 
     def _connect(self) -> bool:
-        directory = os.open(self._directory, os.O_PATH)  # its path may be too long for the address of a socket
-        try:
-            return self._socket.connect_ex(f"/proc/self/fd/{directory}/{SOCKET.format(self._name)}") == 0
-        finally:
-            os.close(directory)
+        with short_socket_path(self._directory / SOCKET.format(self._name)) as path:
+            return self._socket.connect_ex(path) == 0
 
     def close(self) -> None:
         self._socket.close()
@@ -210,6 +207,10 @@ class _VolumeFiles:
 
 def _loss_in(response: Mapping[str, Any]) -> Loss:
     files = [LostFile(*file) for file in response["files"]]
-    files = [file._replace(partial=file.partial and PartialFile(*file.partial)) for file in files]
-    files = [file._replace(undone=file.undone and UndoneEntry(*file.undone)) for file in files]
+    files = [
+        file._replace(
+            partial=file.partial and PartialFile(*file.partial), undone=file.undone and UndoneEntry(*file.undone)
+        )
+        for file in files
+    ]
     return Loss(sum(file.lost_bytes for file in files), response["kept"], files)

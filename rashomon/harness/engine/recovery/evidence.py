@@ -128,9 +128,10 @@ class VerifiedFinalReads(PatientFinalReads):
         return reads
 
     def _add_success(self, final: FinalOperation) -> None:
-        self._tried.update(keys_of(final.operation))
-        self._seen.update(keys_of(final.operation))
-        self._seen_on.update((key, final.replica) for key in keys_of(final.operation))
+        keys = keys_of(final.operation)
+        self._tried.update(keys)
+        self._seen.update(keys)
+        self._seen_on.update((key, final.replica) for key in keys)
         self._serving.add(final.replica)
         self._last_success = final.operation
 
@@ -144,7 +145,7 @@ class VerifiedFinalReads(PatientFinalReads):
         until = self._runtime.now() + _MAX_DURATIONS * self._spec.duration_seconds
         for first in range(0, min(len(older), _MAX_EXTRA_ROUNDS * batch_size), batch_size or 1):
             if not self._has_spare_time():
-                if self._unread() or self._runtime.now() > until or not self._tick(self._seconds_left):
+                if self._unread() or self._runtime.now() > until or not self._may_continue():
                     return
                 self._deadline = self._runtime.now() + self._spec.recovery_seconds
             batch = self._with_variants(self._workload.final_operations(older[first : first + batch_size], replicas))
@@ -164,7 +165,7 @@ class VerifiedFinalReads(PatientFinalReads):
         return [FinalOperation(variant, replica) for operation, replica in finals for variant in variants(operation)]
 
     def _has_spare_time(self) -> bool:
-        return self._seconds_left > self._spec.recovery_seconds / 2 and self._tick(self._seconds_left)
+        return self._seconds_left > self._spec.recovery_seconds / 2 and self._may_continue()
 
     def _on_other_replicas(self) -> Iterator[FinalOperation]:
         """Yield the reads of changed keys for the replicas that serve reads, but were not asked for these keys."""
@@ -283,7 +284,7 @@ class VerifiedFinalReads(PatientFinalReads):
     def _await_missing_writes(self) -> None:
         operations = [final.operation for final in self._operations]
         self._repeat_while_writes_are_missing(operations)
-        if self._has_lagged and not self._awaited and self._tick(self._seconds_left):
+        if self._has_lagged and not self._awaited and self._may_continue():
             # A replica that applies its backlog in the wrong order damages keys that were correct when they were read.
             self._awaited = None
             self._send(self._operations, self._seconds_left)
@@ -391,8 +392,7 @@ class VerifiedFinalReads(PatientFinalReads):
 
 
 def _operations_of(reads: FinalReadRound) -> list[HistoryOperation]:
-    record = pair_events(reads.events)
-    return record.with_failed()
+    return pair_events(reads.events).with_failed()
 
 
 def _keys_with_different_results(history: Sequence[Event]) -> set[str]:

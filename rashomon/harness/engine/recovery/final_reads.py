@@ -87,7 +87,7 @@ class PatientFinalReads:
         reads = self._send(operations, self._seconds_left if seconds is None else seconds)
         failed_ids = {id(final) for final in reads.unsuccessful_operations}
         awaited = {replica for replica in {final.replica for final in reads.diverted} if self._may_respond(replica)}
-        if awaited and self._tick(self._seconds_left):
+        if awaited and self._may_continue():
             pending = [final for final in reads.diverted if final.replica in awaited]
             for final in self._clients.wait_for_replicas(pending, reads.responsive, self._seconds_left):
                 failed_ids.discard(id(final))
@@ -139,7 +139,11 @@ class PatientFinalReads:
 
     def _pause(self, seconds: float) -> bool:
         """Wait for `seconds`, but not beyond the deadline. Returns False if the run has to end early."""
-        self._runtime.wait(min(seconds, self._seconds_left), None, lambda _: self._tick(self._seconds_left))
+        self._runtime.wait(min(seconds, self._seconds_left), None, lambda _: self._may_continue())
+        return self._may_continue()
+
+    def _may_continue(self) -> bool:
+        """Show the remaining time, and return whether the run goes on."""
         return self._tick(self._seconds_left)
 
     @property

@@ -23,7 +23,7 @@ _SAFE_SHARE = 0.9  # the workload needs room too
 def ballast_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Trial]:
     """Yield the run if it is still due. If the store has refused more data, it is repeated with half as much."""
     runs = state.runs_by_shape.get(f"{subject} {BALLAST_RUN}", 0)
-    workload = next(iter(plan.subject.workloads), "")
+    workload = plan.subject.first_workload
     if runs >= _MAX_RUNS or plan.learned.values.get(workload, {}).get("64-kib") != "accepted":
         return
     mib = plan.subject.explore.ballast_mib
@@ -42,7 +42,7 @@ def ballast_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Tri
 
 def is_ballast_ahead(plan: Plan, state: SearchState, subject: int) -> bool:
     """Return whether the run is due, or waits only for the test of values."""
-    workload = next(iter(plan.subject.workloads), "")
+    workload = plan.subject.first_workload
     if workload in plan.learned.values:
         return any(ballast_trials(plan, state, subject))
     takes_ballast = (

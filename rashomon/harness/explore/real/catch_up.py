@@ -62,7 +62,7 @@ def _may_have_spared_leader(results: Sequence[RunGuarantees], kind: str) -> bool
 
 
 def _replicas_of(plan: Plan) -> Sequence[str]:
-    case = plan.subject.case(plan.without_faults(next(iter(plan.subject.workloads))))
+    case = plan.subject.case(plan.without_faults(plan.subject.first_workload))
     return members_behind_routers(plan.subject.system, case)
 
 

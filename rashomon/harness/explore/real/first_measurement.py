@@ -36,7 +36,7 @@ def can_be_measured(plan: Plan) -> bool:
 
 def measure(plan: Plan, preliminary: PreliminaryCluster, interrupt: threading.Event) -> Measured:
     """Return the times of a system. Raises `ClusterError` if even a cluster without tracing cannot be measured."""
-    case = plan.subject.case(plan.without_faults(next(iter(plan.subject.workloads))))
+    case = plan.subject.case(plan.without_faults(plan.subject.first_workload))
     may_kill = plan.subject.allowed("kill", {}) is not None
     try:
         return _measure_on(preliminary.creator_for(case), case, preliminary.start_seconds, may_kill, interrupt)

@@ -64,7 +64,7 @@ def observe_files(
     """Execute the short run, and return None if it fails. `choice` is the model for a system that has only flows."""
     subject = plan.subject
     if subject.workloads:
-        choice = plan.without_faults(next(iter(subject.workloads)))
+        choice = plan.without_faults(subject.first_workload)
         choice = replace(choice, has_maintenance=subject.allows_maintenance, is_value_test=True)
     choice = replace(choice, seconds=OBSERVED_SECONDS, recovery_seconds=_RECOVERY_SECONDS)
     ((fault, options),) = PATTERNS[_RESTART].faults.items()

@@ -11,6 +11,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -93,7 +94,7 @@ class Plan:
         if (measured := stored_times(subject.system)) and not self.learned.measured:
             self.learned.adopt(measured)
         self.missing_roles = subject.missing_roles(bool(self.learned.has_leader))
-        self._seed = seed
+        self._rng_for = partial(rng_for, seed, subject.name)
         self.pattern_names: list[str] = []
         self.reason_by_skipped_pattern: dict[str, str] = {}
         """The fault patterns that the campaign allows but that cannot be run, each with the reason."""
@@ -186,7 +187,7 @@ class Plan:
         rest: list[tuple[str, Variant]] = [(name, "short") for name in self.pattern_names if name not in dict(opening)]
         for name, variant in (*opening, *rest):
             number = self.pattern_names.index(name)
-            rng = rng_for(self._seed, self.subject.name, "repeated" if variant == "repeated" else "first pass", number)
+            rng = self._rng_for("repeated" if variant == "repeated" else "first pass", number)
             pattern = self._patterns.get(name, FaultPattern({}))
             is_opening = (name, variant) in opening and self._can_open(pattern, variant, workloads)
             turn = 0 if is_opening else number % len(workloads)
@@ -236,8 +237,8 @@ class Plan:
 
     def with_pattern(self, name: str, pattern: FaultPattern) -> RunChoice | None:
         """Return a short run of the first workload with an additional pattern, or None if it is impossible."""
-        rng = rng_for(self._seed, self.subject.name, name)
-        choice = self._with_pattern(next(iter(self.subject.workloads)), name, pattern, "short", rng)
+        rng = self._rng_for(name)
+        choice = self._with_pattern(self.subject.first_workload, name, pattern, "short", rng)
         return None if choice is None or self.subject.why_impossible(choice) else choice
 
     def kinds_of(self, name: str) -> set[str]:
@@ -264,7 +265,7 @@ class Plan:
 
         Any result of a plain read or write can be checked, and such a history is the cheapest to check.
         """
-        rng = rng_for(self._seed, self.subject.name, "second try", name)
+        rng = self._rng_for("second try", name)
         runs = self._possible_runs(list(self.subject.workloads)[:1], name, "short", rng)
         choice = next((run.choice for run in runs), replace(first, seed=first.seed + 1))
         return self.subject.without_cas(choice)
@@ -290,7 +291,7 @@ class Plan:
         turn, position = divmod(number, _LIMITS_EVERY)
         if position:
             return self._randomized(workload, number - turn - 1)
-        return self._with_limits(workload, turn, rng_for(self._seed, self.subject.name, workload, "limits", turn))
+        return self._with_limits(workload, turn, self._rng_for(workload, "limits", turn))
 
     def _with_limits(self, workload: str, turn: int, rng: random.Random) -> GeneratedRun:
         cases = [case for case in self.subject.cases if case.workload.name == workload] or self.subject.cases
@@ -303,12 +304,12 @@ class Plan:
         Every fourth run uses the first fault pattern. The other runs go through all combinations of pattern and load in
         random order before repeating any. Half of the runs have maintenance.
         """
-        rng = rng_for(self._seed, self.subject.name, workload, number)
+        rng = self._rng_for(workload, number)
         name, is_heavy = self.pattern_names[0], True
         if number % _FIRST_PATTERN_EVERY:
             combinations = [(name, is_heavy) for name in self.pattern_names for is_heavy in (False, True)]
             round, index = divmod(number - number // _FIRST_PATTERN_EVERY - 1, len(combinations))
-            rng_for(self._seed, self.subject.name, workload, "round", round).shuffle(combinations)
+            self._rng_for(workload, "round", round).shuffle(combinations)
             name, is_heavy = combinations[index]
         run = self._run_of_pattern(workload, name, "heavy" if is_heavy else "light", rng)
         return self._with_maintenance(run) if rng.random() < _MAINTENANCE_SHARE else run
@@ -328,18 +329,18 @@ class Plan:
 
     def without_faults(self, workload: str) -> RunChoice:
         """Return a short run without faults, which tests whether the system's client works correctly with this workload."""
-        return self._choice(workload, "light", rng_for(self._seed, self.subject.name, workload), _QUIET_SECONDS, "", [])
+        return self._choice(workload, "light", self._rng_for(workload), _QUIET_SECONDS, "", [])
 
     def with_all_values(self, workload: str, is_long: bool = False) -> RunChoice:
         """Return a run without faults that writes every kind of value. It checks no model, since values may be changed."""
-        rng = rng_for(self._seed, self.subject.name, workload, "values")
+        rng = self._rng_for(workload, "values")
         choice = self._choice(workload, "light", rng, _SECONDS_TO_LEARN_VALUES[is_long], "", [])
         return replace(choice.with_value_kinds(SHARES_FOR_LEARNING), is_value_test=True)
 
     def with_steps(self, workload: str, name: str, faults: list[FaultItem]) -> RunChoice:
         """Return a run whose faults are triggered by the steps of a request. Its duration is only an estimate."""
         seconds = estimate_seconds(faults)
-        choice = self._choice(workload, "light", rng_for(self._seed, self.subject.name, name), seconds, name, faults)
+        choice = self._choice(workload, "light", self._rng_for(name), seconds, name, faults)
         load = Load(self.subject.cases[0].replicas, resend=self.subject.has_request_ids)
         return replace(choice, load=load.updated(self.subject.stated_clients))
 

@@ -84,7 +84,7 @@ def _is_only_service(subject: Subject) -> bool:
 
 def _without_faults(plan: Plan, seconds: float, seed: int) -> RunChoice:
     subject = plan.subject
-    name = next(iter(subject.workloads))
+    name = subject.first_workload
     choice = plan.without_faults(name)
     options = dict(choice.workload_options)
     if all(SINGLE_WRITE not in stated and subject.added_options(name, stated) for stated in subject.workloads[name]):

@@ -293,7 +293,7 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
     findings = [*state.findings, *(earlier.finding for earlier in state.earlier_findings)]
     numbers = {item.subject for items in (state.runs, findings, state.moments) for item in items}
     numbers |= {sighting.key.subject for sighting in state.sightings}
-    first_workloads = {f"{number} {next(iter(subject.workloads), '')}" for number, subject in enumerate(subjects)}
+    first_workloads = {f"{number} {subject.first_workload}" for number, subject in enumerate(subjects)}
     if not numbers <= set(range(len(subjects))) or first_workloads & state.first_tries.keys():
         return None
     if any(finding.anchor is not None and finding.anchor >= len(state.sightings) for finding in state.findings):

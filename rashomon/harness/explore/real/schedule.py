@@ -236,7 +236,7 @@ class Scheduler:
     def _ballast_trials(self) -> Iterator[Trial]:
         """Yield the run with ballast, or the test of values that it waits for. Both have a system's first workload."""
         for trial in self.patterns.value_tests():
-            if trial.choice.workload == next(iter(self.subjects[trial.subject].workloads)):
+            if trial.choice.workload == self.subjects[trial.subject].first_workload:
                 yield trial
         yield from self.patterns.with_ballast()
 

@@ -248,6 +248,11 @@ class Subject:
         return choice if self.why_impossible(simpler) else simpler
 
     @property
+    def first_workload(self) -> str:
+        """The name of the workload that runs use by default, or "" if there is none."""
+        return next(iter(self.workloads), "")
+
+    @property
     def may_skip_idle_time(self) -> bool:
         return bool(self.entry.get("skip_idle_time", True))
 

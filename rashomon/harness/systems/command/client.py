@@ -84,9 +84,6 @@ class CommandClient(ClientInterface):
                 return f"{self._path}: {problem}"
         return None
 
-    def problem_of_call(self, function: str, arguments: int) -> str | None:
-        return None
-
     def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
         client_class = f"{EXECUTABLES_DIRECTORY / 'command_operations.py'}:CommandOperations"
         return client_class, {**self._command.for_client(), "options": options, "directory": str(self._path.parent)}

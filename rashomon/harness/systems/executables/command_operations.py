@@ -25,14 +25,14 @@ if TYPE_CHECKING or __package__:
     from rashomon.harness.history import operation_errors, response_patterns
     from rashomon.harness.systems.executables import command_launcher, command_processes, http_operations, templates
     from rashomon.harness.systems.executables.http_connection import ServiceResponse, UnusableResponse
-    from rashomon.harness.systems.executables.http_requests import NotDone
+    from rashomon.harness.systems.executables.http_requests import NotDone, port_of
 else:  # this Python may not have Rashomon installed
     import command_launcher
     import command_processes
     import http_operations
     import templates
     from http_connection import ServiceResponse, UnusableResponse
-    from http_requests import NotDone, operation_errors
+    from http_requests import NotDone, operation_errors, port_of
 
     response_patterns = SimpleNamespace(
         **runpy.run_path(str(Path(__file__).resolve().parents[2] / "history/response_patterns.py"))
@@ -68,8 +68,7 @@ class CommandOperations(http_operations.DescribedOperations):
         self._owes_response = False
         """Whether the session may still print a response to its last request."""
         _idle_sessions.close_useless(self.options["keep_seconds"])
-        ports = self.options["port"]
-        port = ports[int(host[1:]) - 1] if isinstance(ports, list) else ports
+        port = port_of(host, self.options)
         self._server = host, port
         self._relay = None
         self._last_output = ""

@@ -71,6 +71,10 @@ class DescribedOperations:
     def _quote(self, response: ServiceResponse) -> str:
         return http_requests.quote_body(response)
 
+    def _operation(self, function: str) -> OperationTemplate:
+        operation: OperationTemplate = self.options["operations"][function]
+        return operation
+
     def take_remarks(self) -> dict[str, Any]:
         """Return what the harness should know besides the result: a response of a new form, or that of a delete."""
         remarks = {"new_response": self._new_response, "response": self._delete_response}
@@ -99,7 +103,7 @@ class DescribedOperations:
         key = str(arguments.get("key", ""))
         if function == LAST_RESPONSE:
             return last and _as_plain_data(last, key)
-        operation: OperationTemplate = self.options["operations"][function]
+        operation = self._operation(function)
         if operation["takes_value"]:
             arguments = {**arguments, **arguments["value"]}
         if not operation["compares_null"] and arguments.get("old") is None:
@@ -150,7 +154,7 @@ class DescribedOperations:
         return self._result_of_success(function, response, key)
 
     def _is_acknowledged(self, function: str, response: ServiceResponse, key: str) -> bool:
-        is_listed = _matches_any(self.options["operations"][function]["acknowledged"], response, key)
+        is_listed = _matches_any(self._operation(function)["acknowledged"], response, key)
         if not (is_listed and function == "dequeue" and self.options["learned"]):
             return is_listed
         try:  # `init` lists only the status of a dequeue, because a value proves its success
@@ -160,13 +164,13 @@ class DescribedOperations:
         return bool(response_patterns.may_be_value(result, key)) and " " not in templates.as_text(result)
 
     def _check_success(self, function: str, response: ServiceResponse, key: str) -> None:
-        operation: OperationTemplate = self.options["operations"][function]
+        operation = self._operation(function)
         self._check_status(function, response)
         if operation["acknowledged"] and not self._is_acknowledged(function, response, key):
             raise _refusal(response, operation, self._quote(response))
 
     def _result_of_success(self, function: str, response: ServiceResponse, key: str) -> Any:
-        operation: OperationTemplate = self.options["operations"][function]
+        operation = self._operation(function)
         if operation["result"] is None:
             return True if operation["mismatch"] else None
         return self._result(function, response, key)
@@ -185,7 +189,7 @@ class DescribedOperations:
         return None
 
     def _meaning_of_status(self, function: str, response: ServiceResponse, key: str) -> str | None:
-        operation: OperationTemplate = self.options["operations"][function]
+        operation = self._operation(function)
         lists_forms = self.options["learned"] and operation["acknowledged"] and function != "role"
         if not lists_forms or response.status in self.options["not_done"]:
             return None
@@ -199,7 +203,7 @@ class DescribedOperations:
 
     def _presume(self, function: str, meaning: str, response: ServiceResponse, key: str) -> Any:
         """Return the result that the status of a response suggests, and tell the harness that its form is new."""
-        operation: OperationTemplate = self.options["operations"][function]
+        operation = self._operation(function)
         result = meaning == "acknowledged" if operation["mismatch"] else None
         if meaning == "acknowledged" and operation["result"] is not None:
             with suppress(UnusableResponse):
@@ -213,7 +217,7 @@ class DescribedOperations:
         """Raise an exception if a response is listed under `refused`. The status may still prove that nothing was done."""
         if function == "role" or response.status in self.options["not_done"]:
             return
-        operation = self.options["operations"][function]
+        operation = self._operation(function)
         refused = self.options["refused"]
         if str(response.status) in operation["results"]:  # the status alone has another meaning for this operation
             refused = [pattern for pattern in refused if pattern["body"] or pattern["text"] or pattern["location"]]
@@ -221,7 +225,7 @@ class DescribedOperations:
             raise _refusal(response, operation, self._quote(response))
 
     def _result(self, function: str, response: ServiceResponse, key: str) -> Any:
-        operation: OperationTemplate = self.options["operations"][function]
+        operation = self._operation(function)
         path, text = operation["result"], operation["result_text"]
         assert path is not None
         try:
@@ -256,9 +260,7 @@ class DescribedOperations:
                 f"{operation_errors.unexpected_status(status, is_role=True)}, which is not in its `results`: add the status "
                 f"there, as in `results: {{{status}: follower}}`, or fix the request{quoted}"
             )
-        start = operation_errors.unexpected_status(
-            response.stated_status, request=self.options["operations"][function]["request"]
-        )
+        start = operation_errors.unexpected_status(response.stated_status, request=self._operation(function)["request"])
         raise (http_requests.NotDone if is_not_done else RuntimeError)(start + quoted)
 
 
@@ -475,7 +477,7 @@ def _as_string(value: Any) -> Any:
             json.loads(value)
         except ValueError:
             return value
-    return None if value is None else json.dumps(value)
+    return json.dumps(value)
 
 
 def from_string(result: Any, text: str, key: str) -> Any:

@@ -98,13 +98,10 @@ class UserRequests:
             if self._options["tls"]:
                 public = _header(self.headers({}, self._options["options"]), "host")
                 tls_name = urlsplit(f"//{public}").hostname or remote_host or host
-            self._connection_by_host[host] = DeadlineConnection(host, self._port_of(host), tls_name, bool(remote_host))
+            self._connection_by_host[host] = DeadlineConnection(
+                host, port_of(host, self._options), tls_name, bool(remote_host)
+            )
         return self._connection_by_host[host]
-
-    def _port_of(self, host: str) -> int:
-        ports = self._options["port"]
-        port: int = ports[int(host[1:]) - 1] if isinstance(ports, list) else ports
-        return port
 
     def close(self) -> None:
         for connection in self._connection_by_host.values():
@@ -319,9 +316,11 @@ class UserRequests:
 
     def _replica_of(self, target: SplitResult, host: str, headers: Mapping[str, bytes]) -> str:
         """Return the replica to which `host` redirects, or "" if the target is somewhere else."""
-        replicas = {f"{name}:{self._port_of(name)}": name for name in [host, *os.environ.get("REPLICAS", "").split()]}
+        replicas = {
+            f"{name}:{port_of(name, self._options)}": name for name in [host, *os.environ.get("REPLICAS", "").split()]
+        }
         for alias in os.environ.get("REPLICA_ALIASES", "").split():  # host names that lead to every replica
-            replicas.update({f"{alias}:{self._port_of(name)}": name for name in set(replicas.values())})
+            replicas.update({f"{alias}:{port_of(name, self._options)}": name for name in set(replicas.values())})
         replicas.update({value.decode(): host for name, value in headers.items() if name.lower() == "host"})
         return replicas.get(target.netloc) or replicas.get(f"{target.netloc}:{self.connection.default_port}", "")
 
@@ -362,6 +361,13 @@ class UserRequests:
 def unique_text(seed: str) -> str:
     """Return a value for `{unique}` that is also a valid name of a user or a file."""
     return "u" + uuid.uuid5(uuid.NAMESPACE_OID, seed).hex[:11]
+
+
+def port_of(replica: str, options: Mapping[str, Any]) -> int:
+    """Return a replica's port. The option `port` is either the port of all replicas, or a list with that of each."""
+    ports = options["port"]
+    port: int = ports[int(replica[1:]) - 1] if isinstance(ports, list) else ports
+    return port
 
 
 def quote_body(response: ServiceResponse) -> str:

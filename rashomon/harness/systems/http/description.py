@@ -24,7 +24,7 @@ from rashomon.harness.systems.http.request import Headers, HttpRequest, media_ty
 from rashomon.harness.systems.setup_requests import setup_function
 from rashomon.harness.workloads import workloads_with_operation
 from rashomon.harness.workloads.workload import OperationNeeds
-from rashomon.harness.yaml_document import validation_error
+from rashomon.harness.yaml_document import to_list, validation_error
 from rashomon.secrets.names import is_secret_name
 
 HTTP_ARGUMENTS = ("key", "value", "old", "new", "request_id")
@@ -34,7 +34,7 @@ _SESSION_NAME = re.compile(r"[cx]srf|session", re.IGNORECASE)
 
 
 def _check_ports(port: Any) -> Any:
-    ports = port if isinstance(port, list) and port else [port]
+    ports = to_list(port) or [port]
     if not all(type(number) is int and 0 < number < 2**16 for number in ports):
         raise validation_error("write a number from 1 to 65535, or one for each replica, as in [8001, 8002, 8003]")
     return port

@@ -95,9 +95,6 @@ class DescribedSqlClient(ClientInterface):
     def variables(self) -> Mapping[str, str]:
         return {"PYTHONPATH": python_path()}
 
-    def problem_of_call(self, function: str, arguments: int) -> str | None:
-        return None
-
     def fitted_load(self, clients: Mapping[str, Any], replicas: int) -> dict[str, Any]:
         limits = {"concurrency": _MAX_CLIENTS, "rate_per_second": _MAX_RATE}
         return {key: limit for key, limit in limits.items() if (clients.get(key) or 0) > limit}

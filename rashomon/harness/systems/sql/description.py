@@ -12,7 +12,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.system import SystemOptions
-from rashomon.harness.yaml_document import validation_error
+from rashomon.harness.yaml_document import to_list, validation_error
 
 ALL_LEVELS = "all"
 MAX_TABLES = 3
@@ -98,7 +98,7 @@ class SqlDescription(DescriptionPart):
         if unknown := sorted(self.secret_variables.keys() - known):
             advice = f"use one of {', '.join(known)}" if known else "remove it"
             raise validation_error(f"{url.scheme}:// has no secret `{unknown[0]}`: {advice}", "secret_variables")
-        statements = [text for entry in self.sessions for text in ([entry] if isinstance(entry, str) else entry)]
+        statements = [text for entry in self.sessions for text in to_list(entry)]
         for key, texts in (("sessions", statements), ("url", [url.parameters.get("options", "")])):
             if any(map(_SETS_LEVEL.search, texts)):
                 raise validation_error(

@@ -96,7 +96,7 @@ def is_failed_build(error_output: str) -> bool:
 
 def _cause_in(error_output: str) -> str:
     """Return the builder's error, without the prefixes that the programs between the builder and Compose have added."""
-    lines = [line.strip() for line in error_output.splitlines() if line.strip()]
+    lines = filter(None, map(str.strip, error_output.splitlines()))
     causes = [line for line in lines if not _WITHOUT_CAUSE.search(line)]
     summaries = [line for line in causes if "failed to solve" in line]  # an excerpt of the Dockerfile may follow
     return _CAUSE_PREFIX.sub("", (summaries or causes)[-1]) if causes else "no error message was printed"

@@ -137,6 +137,6 @@ def run_compose(
 def _with_advice(reason: str) -> str:
     if taken := _TAKEN.search(reason):
         return f"the port {taken[1]} is in use: stop the program that listens on it, or use --cluster local"
-    if "image" in reason.lower() or "pull" in reason.lower() or "lookup" in reason.lower():
+    if re.search("image|pull|lookup", reason.lower()):
         return f"{reason} (if an image is missing, run `make images` in a clone of the Rashomon repository)"
     return reason

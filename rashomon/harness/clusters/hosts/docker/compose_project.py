@@ -23,6 +23,7 @@ from rashomon.harness.clusters.hosts.docker.built_images import private_names, u
 from rashomon.harness.files import exists_or_raise
 from rashomon.harness.in_runner import engine_path, is_in_runner
 from rashomon.harness.systems.compose.file import ComposeFile, Instance, Service
+from rashomon.harness.yaml_document import to_list
 
 NETWORK_SUFFIX = "-network"
 _EMPTY_VOLUME = "missing-directory"
@@ -123,10 +124,7 @@ def name_volumes(key: str, service: Service, image: Mapping[str, Any], volumes: 
         else:
             anonymous.append((target, volume))
         taken.add(PurePosixPath(target))
-    temporary = service.get("tmpfs") or []
-    taken |= {
-        PurePosixPath(entry.partition(":")[0]) for entry in ([temporary] if isinstance(temporary, str) else temporary)
-    }
+    taken |= {PurePosixPath(entry.partition(":")[0]) for entry in to_list(service.get("tmpfs") or [])}
     if not service.get("volumes_from"):  # the other service's volumes may take the place of the image's
         anonymous += [(target, "") for target in image.get("Volumes") or () if PurePosixPath(target) not in taken]
     for target, volume in anonymous:

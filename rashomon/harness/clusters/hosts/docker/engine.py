@@ -213,9 +213,7 @@ class Engine:
 
         Raises `ClusterError` if two compose projects have such containers.
         """
-        with _as_cluster_error("the containers could not be listed"):
-            listed = self._client.api.containers(all=True, filters={"label": LABEL})
-            containers = [self._with_token(self.container(entry["Id"])) for entry in listed]
+        containers = [self._with_token(self.container(entry["Id"])) for entry in self._list(LABEL)]
         projects = sorted({container.project for container in containers})
         if len(projects) > 1:
             raise ClusterError(
@@ -237,9 +235,12 @@ class Engine:
 
     def project_directories(self, label: str = LABEL) -> list[str]:
         """Return the directories of the Compose files that have containers with this label, whether running or not."""
+        return sorted({entry["Labels"].get(WORKING_DIRECTORY, "") for entry in self._list(label)})
+
+    def _list(self, label: str) -> list[Any]:
+        """Describe the containers with a label, including the stopped ones."""
         with _as_cluster_error("the containers could not be listed"):
-            listed = self._client.api.containers(all=True, filters={"label": label})
-            return sorted({entry["Labels"].get(WORKING_DIRECTORY, "") for entry in listed})
+            return list(self._client.api.containers(all=True, filters={"label": label}))
 
     def container(self, identifier: str) -> Container:
         with _as_cluster_error("a container could not be inspected"):
@@ -293,9 +294,7 @@ class Engine:
 
     def services(self, project: str) -> dict[str, Container]:
         """Return the containers of a project by service, running or not."""
-        with _as_cluster_error("the containers could not be listed"):
-            listed = self._client.api.containers(all=True, filters={"label": f"{PROJECT}={project}"})
-            return {entry["Labels"][SERVICE]: self.container(entry["Id"]) for entry in listed}
+        return {entry["Labels"][SERVICE]: self.container(entry["Id"]) for entry in self._list(f"{PROJECT}={project}")}
 
     def running(self, project: str) -> set[str]:
         """Return the IDs of a project's containers that are running or paused."""
@@ -360,31 +359,32 @@ class Engine:
         with _as_cluster_error(f"files could not be copied to {target} in {container.part}"):
             mounts = api.inspect_container(container.id)["Mounts"]
             volume = next(mount["Name"] for mount in mounts if Path(mount["Destination"]) == Path(target))
-            settings = api.create_host_config(mounts=[Mount(_COPIED, volume, no_copy=True)])
-            labels = {PROJECT: container.project, SERVICE: "copy"}
-            writer = api.create_container(self.empty_image(), ["none"], labels=labels, host_config=settings)["Id"]
-            try:
+            with self._mounting(Mount(_COPIED, volume, no_copy=True), container.project) as writer:
                 for archive in archives:
                     api.put_archive(writer, "/" if from_root else _COPIED, archive)
-            finally:
-                api.remove_container(writer)
 
     def read_directory(self, directory: Path, project: str, archive: IO[bytes], from_root: bool = False) -> None:
         """Write a tar archive of a directory of this machine, through a container of the project that never runs.
 
         With `from_root`, the names in the archive are relative to that container's root instead of the directory.
         """
-        api, mount = (
-            self._client.api,
-            Mount(_COPIED, engine_path(str(directory), self.own_mounts), "bind", read_only=True),
-        )
+        mount = Mount(_COPIED, engine_path(str(directory), self.own_mounts), "bind", read_only=True)
+        with (
+            _as_cluster_error(f"{directory} could not be copied for the test"),
+            self._mounting(mount, project) as reader,
+        ):
+            archive.writelines(self._client.api.get_archive(reader, _COPIED if from_root else f"{_COPIED}/.")[0])
+
+    @contextlib.contextmanager
+    def _mounting(self, mount: Mount, project: str) -> Iterator[str]:
+        """Yield the ID of a temporary container that has only this mount, and is never started."""
+        api = self._client.api
         labels, settings = {PROJECT: project, SERVICE: "copy"}, api.create_host_config(mounts=[mount])
-        with _as_cluster_error(f"{directory} could not be copied for the test"):
-            reader = api.create_container(self.empty_image(), ["none"], labels=labels, host_config=settings)["Id"]
-            try:
-                archive.writelines(api.get_archive(reader, _COPIED if from_root else f"{_COPIED}/.")[0])
-            finally:
-                api.remove_container(reader)
+        identifier = api.create_container(self.empty_image(), ["none"], labels=labels, host_config=settings)["Id"]
+        try:
+            yield identifier
+        finally:
+            api.remove_container(identifier)
 
     def remove_with_data(self, container: Container) -> int:
         """Remove a stopped container, and the volumes that no other container uses. Returns the size of the removed
@@ -446,12 +446,13 @@ def save_log(dated: bytes, file: Path) -> list[tuple[int, int]]:
 
 def _parse_container(raw: Mapping[str, Any]) -> Container:
     """Parse the output of `docker inspect`."""
-    labels = raw["Config"]["Labels"]
+    config = raw["Config"]
+    labels = config["Labels"]
     bindings: Mapping[str, Any] = raw["HostConfig"]["PortBindings"] or {}
-    state, check = raw["State"], raw["Config"].get("Healthcheck") or {}
+    state, check = raw["State"], config.get("Healthcheck") or {}
     form, *command = check.get("Test") or ["NONE"]
     first_check_ns = check.get("StartPeriod", 0) + (check.get("Interval") or _DEFAULT_CHECK_INTERVAL_NS)
-    variables = dict(entry.partition("=")[::2] for entry in raw["Config"]["Env"] or ())
+    variables = dict(entry.partition("=")[::2] for entry in config["Env"] or ())
     return Container(
         id=raw["Id"],
         part=labels.get(LABEL) or labels[SERVICE],
@@ -462,14 +463,14 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
         exit_code=state["ExitCode"],
         started=state["StartedAt"],
         finished=state.get("FinishedAt", ""),
-        health_check=[*(raw["Config"].get("Shell") or ["/bin/sh", "-c"]), *command] if form == "CMD-SHELL" else command,
+        health_check=[*(config.get("Shell") or ["/bin/sh", "-c"]), *command] if form == "CMD-SHELL" else command,
         first_check_seconds=first_check_ns / 1e9 if command else 0.0,
-        image=raw["Config"].get("Image", ""),
+        image=config.get("Image", ""),
         image_id=raw.get("Image", ""),
         command=[raw.get("Path", ""), *raw.get("Args", ())],
         volumes=[mount["Name"] for mount in raw.get("Mounts", ()) if mount["Type"] == "volume" and mount["RW"]],
-        stop_signal=raw["Config"].get("StopSignal", ""),
-        stop_seconds=raw["Config"].get("StopTimeout"),
+        stop_signal=config.get("StopSignal", ""),
+        stop_seconds=config.get("StopTimeout"),
         ports={int(inside.partition("/")[0]): int(outside[0]["HostPort"]) for inside, outside in bindings.items()},
         addresses={name: str(network["IPAddress"]) for name, network in raw["NetworkSettings"]["Networks"].items()},
         token=variables.get("RASHOMON_TOKEN", ""),
