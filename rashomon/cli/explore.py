@@ -20,7 +20,7 @@ from rashomon.cli.options import (
 )
 from rashomon.cli.output.json_document import json_option, json_output
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
-from rashomon.harness.campaign.load import asks_for_containers, campaign_entries, names_external_system
+from rashomon.harness.campaign.load import campaign_entries, cluster_names, names_external_system
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
@@ -133,10 +133,10 @@ def explore_command(
 
 def _real_entries(campaign: Path, cluster: str | None) -> list[dict[str, Any]]:
     """Return the entries of a campaign that has an external system or asks for containers, and otherwise an empty list."""
-    if not (cluster == "docker" or names_external_system(campaign) or (not cluster and asks_for_containers(campaign))):
-        return []
-    entries = campaign_entries(campaign, cluster == "simulated")
-    return [entry | {"cluster": cluster} for entry in entries] if cluster == "docker" else entries
+    names = CLUSTER_KINDS.keys() & ([cluster] if cluster else cluster_names(campaign))
+    if any(CLUSTER_KINDS[name].needs_docker for name in names):
+        return [entry | {"cluster": cluster} if cluster else entry for entry in campaign_entries(campaign, False)]
+    return campaign_entries(campaign, cluster is not None) if names_external_system(campaign) else []
 
 
 def _cases_in_virtual_time(

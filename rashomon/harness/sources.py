@@ -186,7 +186,7 @@ class DescriptionSource(CodeSource):
 
     def cluster_name(self, cluster: str) -> str:
         with suppress(*_UNREADABLE):
-            if cluster == "local" and _named_files(Path(self.name).read_text("utf-8")).compose:
+            if CLUSTER_KINDS[cluster].runs_on_this_machine and _named_files(Path(self.name).read_text("utf-8")).compose:
                 return "docker"
         return cluster
 

@@ -239,9 +239,9 @@ def names_external_system(path: Path) -> bool:
     return describes_system(path) or not all(source_of(name).is_python_class for name in system_names(path))
 
 
-def asks_for_containers(path: Path) -> bool:
-    """Return whether a campaign file has `cluster: docker`, without validating it."""
-    return any(entry.get("cluster") == "docker" for entry in _raw_entries(_read_campaign_or_system(path)))
+def cluster_names(path: Path) -> list[str]:
+    """Return the values of `cluster` in a campaign file, without validating it."""
+    return [str(entry.get("cluster")) for entry in _raw_entries(_read_campaign_or_system(path))]
 
 
 def _raw_entries(data: dict[str, Any]) -> list[dict[str, Any]]:

@@ -54,12 +54,13 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
     Raises `ClusterError` if this directory already has a cluster of that kind, or if the start fails. A failed start
     leaves nothing running.
     """
-    from rashomon.harness.systems.by_name import make_system  # slow to import
+    from rashomon.harness.sources import source_of  # slow to import
+    from rashomon.harness.systems.by_name import make_system
 
     system = make_system(name)
     if kind not in system.clusters:
         raise ClusterError(f"{name} cannot run on a {kind} cluster: add --cluster {system.clusters[0]}")
-    if system.needs_docker:  # each directory can have a Compose project, as it can have local processes
+    if source_of(name).cluster_kind(kind, {}).runs_on_this_machine:  # each directory can have its own Compose project
         kind = DetachedProcesses.name
     require_none_up(kind)
     DETACHED_KINDS[kind].start(replicas, name)

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from io import BytesIO
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, Protocol, runtime_checkable
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, ReplicaState
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
@@ -38,7 +38,6 @@ from rashomon.harness.clusters.hosts.standing_service import StandingService
 from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
 from rashomon.harness.errors import NOTICES
-from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.control_port import read_status
 from rashomon.harness.systems.system import Place, System
 from rashomon.harness.systems.user_modules import user_modules
@@ -48,6 +47,13 @@ _HEALTHY_SECONDS = 30.0
 _HEALTH_POLL_SECONDS = 0.2
 _STOP_SECONDS = 10.0
 _USER_CODE = "/data/code"
+
+
+@runtime_checkable
+class _LoadsClasses(Protocol):
+    """A system whose replicas import classes by their names."""
+
+    class_names: list[str]
 
 
 class Containers(Host):
@@ -216,8 +222,7 @@ class Containers(Host):
         return with_ports(place, self._containers[place.replica])
 
     def install_code(self, system: System) -> None:
-        assert isinstance(system, BuiltinReplicas)
-        if not (source_by_path := user_modules(system.class_names)):
+        if not (isinstance(system, _LoadsClasses) and (source_by_path := user_modules(system.class_names))):
             return
         with tarfile.open(fileobj=(archive := BytesIO()), mode="w") as writer:
             for path, source in source_by_path.items():
