@@ -137,6 +137,7 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         every_function_must_succeed=workload.every_function_must_succeed,
         verifies_recovery=spec.verifies_recovery,
         has_ballast=spec.ballast_mib > 0,
+        skips_final_reads=spec.probes_client,
     )
 
 

@@ -175,6 +175,8 @@ class CheckOptions:
     """Whether an operation that never succeeds suggests a wrong description, rather than a broken system."""
     has_ballast: bool = field(default=False, kw_only=True)
     """Whether the run has filled the store, which may then evict or refuse data."""
+    skips_final_reads: bool = field(default=False, kw_only=True)
+    """Whether the run ends without waiting for missing data. Reads that miss a write then do not show that it is lost."""
 
 
 class CheckerTraits(NamedTuple):

@@ -13,12 +13,15 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
+from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.errors import NOTICES, RunFailed
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs import checked_clients
 from rashomon.harness.runs.client_check import ClientCheck
 from tests.harness.checkers.test_client_errors import DOUBT, checked, found
+from tests.harness.diagnosis.test_acceptance import case_of, read, write
 from tests.support import styled_store
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks
@@ -204,3 +207,11 @@ def test_the_campaign_stops_if_only_reads_succeed(tmp_path):
     assert (
         "no replica has acknowledged a write: `write` ended with status 500" in output and "was not started" in output
     )
+
+
+@pytest.mark.parametrize(("probes_client", "anomaly"), [(True, "stale read"), (False, "lost write")])
+def test_the_short_check_does_not_wait_for_a_write_and_so_calls_none_lost(probes_client, anomaly):
+    events = [*write(0.5, 1), *write(1.36, 2), *read(1.37, 1, on="n2"), *read(1.41, 1, on="n2")]
+    history = [{**event, "index": index} for index, event in enumerate(events)]
+    options = check_options(case_of().model_copy(update={"probes_client": probes_client}))
+    assert {finding.anomaly for finding in Linearizable().check(history, options).findings} == {anomaly}

@@ -72,7 +72,8 @@ class Linearizable(Checker):
                 if (rejected := rejection(self.name, record, options.model)) is not None:
                     return rejected
                 began = time.monotonic()
-                parts.append(self._check_part(record, options.model, budget.remaining(seconds_used), history))
+                remaining = budget.remaining(seconds_used)
+                parts.append(self._check_part(record, options.model, remaining, history, options.skips_final_reads))
                 seconds_used += time.monotonic() - began
                 del record  # otherwise it would stay in memory while the next part is read
         except BadHistory as error:
@@ -89,7 +90,12 @@ class Linearizable(Checker):
         return self._result([self._check_part(record, model, limits)])
 
     def _check_part(
-        self, record: PairedOperations, model: Model, limits: Limits, history: Sequence[Event] = ()
+        self,
+        record: PairedOperations,
+        model: Model,
+        limits: Limits,
+        history: Sequence[Event] = (),
+        skips_final_reads: bool = False,
     ) -> _Part:
         """Check the keys in `record`. If the run's `history` is given, its final reads are used to count lost operations."""
         reporter = ProgressReporter(limits)
@@ -105,7 +111,7 @@ class Linearizable(Checker):
             from rashomon.harness.checkers.linearizable.explain.findings import explain_violations  # slow to import
 
             reporter.set_phase("explaining")
-            since = final_reads_begin(history)
+            since = len(history) if skips_final_reads else final_reads_begin(history)
             part.findings = explain_violations(violated, model, budget.remaining(), budget.seconds_left, since)
             if since is not None:
                 _add_losses(part, violated, model, history, since)
