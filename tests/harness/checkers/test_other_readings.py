@@ -253,3 +253,26 @@ def test_each_key_may_have_its_own_initial_value(last: int, verdict: str) -> Non
     ]
     history = [{**operation, "call": 2 * at, "return": 2 * at + 1} for at, operation in enumerate(operations)]
     assert check(history).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("last", "verdict"),
+    [
+        ([7, 8, 3], "unknown"),
+        ([7, 8], "violation"),
+        ([7], "violation"),
+        (None, "violation"),
+        ([7, 8, 3, 9], "violation"),
+    ],
+)
+def test_lists_may_start_with_elements(last: list[int] | None, verdict: str) -> None:
+    transactions = [
+        [["r", "a", [7, 8]], ["append", "a", 3]],
+        [["append", "b", 4], ["r", "b", [5, 4]]],
+        [["r", "a", last]],
+    ]
+    history = [{"transaction": steps, "call": 2 * at, "return": 2 * at + 1} for at, steps in enumerate(transactions)]
+    result = check(history, "strict-serializable")
+    assert result.verdict == verdict
+    assert ('{"a": [7, 8], "b": [5]}' in result.sentence) == (verdict == "unknown")
+    assert check(history, "strict-serializable", literal=True).verdict == "violation"

@@ -1,14 +1,23 @@
-"""The second reading of a history of transactions, in which the registers did not start empty."""
+"""The second reading of a history of transactions, in which the registers or lists did not start empty."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import pairwise, takewhile
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.transactions import OK, READ_NULL, READ_VALUE, WRITE, TransactionHistory
+from rashomon.harness.checkers.isolation.transactions import (
+    APPEND,
+    OK,
+    READ_LIST,
+    READ_NULL,
+    READ_VALUE,
+    WRITE,
+    TransactionHistory,
+)
 from rashomon.harness.checkers.other_readings import describe_initial_value, describe_initial_values
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.unrecorded import undecided
@@ -18,6 +27,8 @@ def doubt_empty_start(
     result: CheckResult, history: TransactionHistory, check: Callable[[TransactionHistory], CheckResult]
 ) -> CheckResult:
     """Reconsider a violation, since values that were read before anybody wrote them may be initial values."""
+    if (doubt := _doubt_empty_lists(history, check)) is not None:
+        return undecided(result, doubt)
     called_at_by_write: dict[tuple[int, int], float] = {}
     changed_at_by_key: dict[int, float] = {}
     for step in np.flatnonzero(history.step_kind == WRITE):
@@ -46,3 +57,24 @@ def doubt_empty_start(
         return undecided(result, describe_initial_value(history.value(codes.pop())))
     value_by_key = {str(history.key_names[key]): history.value(code) for key, code in code_by_key.items()}
     return undecided(result, describe_initial_values(value_by_key))
+
+
+def _doubt_empty_lists(history: TransactionHistory, check: Callable[[TransactionHistory], CheckResult]) -> str | None:
+    """Describe the initial lists that would explain the history: the first elements of each list that nobody has appended."""
+    is_append = history.step_kind == APPEND
+    appended = set(zip(history.step_key[is_append], history.step_value[is_append], strict=True))
+    counts = np.zeros_like(history.first_element)
+    positions: list[int] = []
+    list_by_key = {}
+    for key, (begin, end) in enumerate(pairwise(history.first_element)):
+        if initial := list(takewhile(lambda code: (key, code) not in appended, history.element_value[begin:end])):  # noqa: B023
+            counts[key] = len(initial)
+            positions += range(begin, begin + len(initial))
+            list_by_key[str(history.key_names[key])] = [history.value(int(code)) for code in initial]
+    is_read = history.step_kind == READ_LIST
+    values = history.step_value - counts[history.step_key] * is_read
+    if not positions or (values[is_read] < 0).any():
+        return None
+    first, elements = history.first_element - counts.cumsum() + counts, np.delete(history.element_value, positions)
+    other = check(replace(history, step_value=values, first_element=first, element_value=elements))
+    return None if other.verdict == "violation" else describe_initial_values(list_by_key)
