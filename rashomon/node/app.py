@@ -93,6 +93,8 @@ PINGS_LIMIT = 24
 a thread.
 """
 
+_JsonObject = dict[str, Any]
+
 
 class _ControlBody(BaseModel):
     model_config = ConfigDict(extra="forbid", allow_inf_nan=False)
@@ -268,7 +270,7 @@ def _provisioned_parts(replica: Replica) -> RunningParts:
     return running
 
 
-def _running_parts(replica: Replica, body: dict[str, Any]) -> RunningParts:
+def _running_parts(replica: Replica, body: _JsonObject) -> RunningParts:
     """Return the parts that serve the run which a request names. Raises `RequestRejected` if there are none."""
     running = _provisioned_parts(replica)
     if _field(body, "run", str) != running.provision.run:
@@ -276,7 +278,7 @@ def _running_parts(replica: Replica, body: dict[str, Any]) -> RunningParts:
     return running
 
 
-def _perform(replica: Replica, body: dict[str, Any]) -> bytes:
+def _perform(replica: Replica, body: _JsonObject) -> bytes:
     """Execute the operation in the body of `POST /op`. Returns the encoded outcome."""
     operation = _operation(_field(body, "operation", dict))
     client, sequence = _field(body, "client", str), _field(body, "sequence", int)
@@ -311,7 +313,7 @@ def _change_members(replica: Replica, change: MembershipRequest) -> bytes:
         raise RequestRejected(503, f"{replica.id} is too busy: {busy}") from busy
 
 
-def _deliver(replica: Replica, body: dict[str, Any]) -> None:
+def _deliver(replica: Replica, body: _JsonObject) -> None:
     """Put the messages in the body of `POST /messages` into the mailbox."""
     messages = _field(body, "messages", list)
     if not all(isinstance(message, dict) for message in messages):
@@ -327,7 +329,7 @@ def _deliver(replica: Replica, body: dict[str, Any]) -> None:
         raise RequestRejected(503, f"{replica.id} is too busy: {busy}") from busy
 
 
-def _body_object() -> dict[str, Any]:
+def _body_object() -> _JsonObject:
     """Parse the request's body, which must be a JSON object without NaN or infinite numbers."""
     try:
         body = json.loads(request.get_data(), parse_constant=_no_constant, parse_float=_finite)
@@ -349,7 +351,7 @@ def _finite(text: str) -> float:
     return number
 
 
-def _field(body: dict[str, Any], name: str, kind: type[Any]) -> Any:
+def _field(body: _JsonObject, name: str, kind: type[Any]) -> Any:
     value = body.get(name)
     if not isinstance(value, kind) or isinstance(value, bool):
         raise RequestRejected(400, f"the body needs {name!r}, {_KINDS[kind]}")
@@ -359,7 +361,7 @@ def _field(body: dict[str, Any], name: str, kind: type[Any]) -> Any:
 _KINDS = {str: "a string", int: "an integer", list: "a list", dict: "an object"}
 
 
-def _operation(given: dict[str, Any]) -> Operation:
+def _operation(given: _JsonObject) -> Operation:
     if set(given) != {"f", "key", "value"} or not isinstance(given["f"], str) or not isinstance(given["key"], str):
         raise RequestRejected(
             400, "an operation must have exactly the fields 'f' (a string), 'key' (a string) and 'value'"

@@ -6,18 +6,17 @@ Each bug replaces one component of the protocol: the server, the cache, the conc
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping
-from typing import Any
 
 from rashomon.node.bugs import Bug
 from rashomon.node.protocol import Message
 from rashomon.node.protocols.cached.cache import Cache
-from rashomon.node.protocols.cached.client_log import Changes, ClientLog
+from rashomon.node.protocols.cached.client_log import Changes, ClientLog, OnStored
 from rashomon.node.protocols.cached.concurrency import Locking, Optimistic, Transaction
 from rashomon.node.protocols.cached.items import INVALID, WRITE_LOCK
 from rashomon.node.protocols.cached.protocol import Cached
 from rashomon.node.protocols.cached.server import CacheServer, Holder, WaitingRequest
 from rashomon.node.protocols.cached.store import Store
+from rashomon.node.protocols.group import CommandArguments
 
 _LOCKING = {"concurrency": "locking"}
 _WRITE_BACK = {"cache": "write-back", "client_log": "replicated"}
@@ -40,7 +39,7 @@ class ValidatesOnlyWrites(Bug, Cached):
 
 
 class _ReservesNothing(CacheServer):
-    def _reserved_by(self, command: Mapping[str, Any]) -> list[str]:
+    def _reserved_by(self, command: CommandArguments) -> list[str]:
         return []
 
 
@@ -225,7 +224,7 @@ class TwoOwners(Bug, Cached):
 
 
 class _AcknowledgesAtOnce(ClientLog):
-    def append(self, changes: Changes, on_stored: Callable[[], None]) -> None:
+    def append(self, changes: Changes, on_stored: OnStored) -> None:
         super().append(changes, lambda: None)
         on_stored()
 

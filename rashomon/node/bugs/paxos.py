@@ -21,9 +21,7 @@ class PromiseNotPersisted(Bug, Paxos):
     shows_under = ("kill",)
 
     def _promise(self, key: str, agreement: Agreement, n: Number) -> None:
-        real_append, self._append = self._append, _discard_record  # type: ignore[method-assign]
-        super()._promise(key, agreement, n)
-        self._append = real_append  # type: ignore[method-assign]
+        agreement.n_h = n
 
 
 class AcceptedNotPersisted(Bug, Paxos):
@@ -32,9 +30,8 @@ class AcceptedNotPersisted(Bug, Paxos):
     shows_under = ("kill", "partition")
 
     def _accept(self, key: str, agreement: Agreement, n: Number, value: Command) -> None:
-        real_append, self._append = self._append, _discard_record  # type: ignore[method-assign]
-        super()._accept(key, agreement, n, value)
-        self._append = real_append  # type: ignore[method-assign]
+        agreement.n_h = agreement.n_a = n
+        agreement.v_a = value
 
 
 class MajorityOffByOne(Bug, Paxos):
@@ -112,7 +109,3 @@ class LocalReads(Bug, Paxos):
             self._reply_from_machine(request)
         else:
             super().on_request(request)
-
-
-def _discard_record(record: Record) -> None:
-    """Do nothing. A seeded bug calls this instead of appending the record to the journal."""

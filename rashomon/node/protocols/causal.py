@@ -395,8 +395,7 @@ class Causal(RecordCountingProtocol):
         self._install_ready()
 
     def _compact(self) -> None:
-        self.io.compact([{**self._state(), "clients": dict(self.clients)}])
-        self.record_count = 1
+        self._replace_journal([{**self._state(), "clients": dict(self.clients)}])
 
     # ---- messages
 

@@ -21,6 +21,9 @@ from rashomon.node.protocol import Io, Message, Outcome, Protocol, ProtocolOptio
 
 OnOutcome = Callable[[Outcome], None]
 
+CommandArguments = Mapping[str, Any]
+"""The value of a command to a group's state machine."""
+
 
 class GroupHost(Protocol):
     """A protocol that contains replication groups. The groups share one journal, which begins with a `started` record."""
@@ -170,7 +173,7 @@ class Group:
         self._sequence = starts << 32
         self.protocol.recover(records)
 
-    def submit(self, f: str, value: Mapping[str, Any], on_outcome: OnOutcome) -> None:
+    def submit(self, f: str, value: CommandArguments, on_outcome: OnOutcome) -> None:
         """Submit a command to the group. If its outcome is not `ok`, the caller may submit it again.
 
         Unlike an ordinary client, a replica may have several commands outstanding. If a later command overtakes an

@@ -670,9 +670,6 @@ class MultiPaxos(Protocol):
                 Outcome.info("the new members are proposed") if self.change.index else Outcome.fail("not the leader")
             )
 
-    def _on_nack(self, message: Message) -> None:
-        self._yield_to(_ballot(message["ballot"]))
-
     def _yield_to(self, ballot: Ballot) -> None:
         """Step down if `ballot` is higher, and delay the next attempt to lead with randomized exponential backoff."""
         if (self.leading or self.candidacy) and ballot > self.ballot:
@@ -829,8 +826,7 @@ class MultiPaxos(Protocol):
 
     def _fetch_if_behind(self) -> None:
         """Fetch the decrees that a peer has already applied, if this replica has made no progress since the last tick."""
-        alive = [peer for peer in self.detector.alive() if peer in self.peer_states]
-        most_advanced = max(alive, key=lambda peer: self.peer_states[peer].applied, default=None)
+        most_advanced = max(self._known_alive(), key=lambda peer: self.peer_states[peer].applied, default=None)
         if most_advanced and self.peer_states[most_advanced].applied > self.applied == self.applied_last_tick:
             self._fetch(most_advanced)
         self.applied_last_tick = self.applied
@@ -997,7 +993,7 @@ class MultiPaxos(Protocol):
             case "commit":
                 self._on_commit(sender, message)
             case "nack":
-                self._on_nack(message)
+                self._yield_to(_ballot(message["ballot"]))
             case "heartbeat":
                 self._on_heartbeat(sender, message)
             case "fetch":

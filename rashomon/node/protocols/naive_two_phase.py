@@ -358,8 +358,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
         records: list[Record] = [self._state()]
         if self.acked is not None:
             records.append({"type": "acked", "slot": self.acked[0], "request": self.acked[1]})
-        self.io.compact(records)
-        self.record_count = len(records)
+        self._replace_journal(records)
 
     def _on_state(self, sender: str, message: Message) -> None:
         if message["applied"] > self.applied:

@@ -150,6 +150,8 @@ _CHANGE_TIMEOUTS = 10.0
 UPDATES_KEPT = 5_000
 """The number of updates that a primary retains for lagging backups. A backup that lags further gets the whole state."""
 
+Epoch = tuple[str, int]
+
 
 class PrimaryBackupOptions(DetectorOptions):
     promise_depends_on = frozenset({"replication", "reads"})
@@ -194,7 +196,7 @@ class View(NamedTuple):
         return self.number, replica_number(self.primary) if self.primary else 0
 
     @property
-    def epoch(self) -> tuple[str, int]:
+    def epoch(self) -> Epoch:
         """Identifies the primary's time in office. It is equal for all views from its takeover until it is replaced."""
         return self.primary, self.since
 
@@ -252,9 +254,9 @@ class Observed:
     active: bool = False
     view: View | None = None
     excluded: tuple[str, ...] = ()
-    led: tuple[str, int] | None = None
+    led: Epoch | None = None
     """The last epoch in which this replica was primary."""
-    stored: tuple[tuple[str, int], int] | None = None
+    stored: tuple[Epoch, int] | None = None
     """The epoch and the update number that the replica had reached when `observe` last checked its state."""
 
 
@@ -430,8 +432,7 @@ class PrimaryBackup(RecordCountingProtocol):
             # Replicate the result even if the operation had no effect. Otherwise the next primary could execute a retry
             # of the request, which might then change the state.
             update = [request.client, request.sequence, *self.machine.execute(operation)]
-        self._append({"type": "entry", "entry": update})
-        result = self._install(update)
+        result = self._append_and_install(update)
         self.kept[self.applied] = update
         self.kept.pop(self.applied - UPDATES_KEPT, None)
         if operation["f"] not in self.machine.weakly_durable:
@@ -476,8 +477,7 @@ class PrimaryBackup(RecordCountingProtocol):
             return
         wanted = set(self.admitted) ^ {replica}
         update = [None, 0, [name for name in self.io.replicas if name in wanted]]
-        self._append({"type": "entry", "entry": update})
-        self._install(update)
+        self._append_and_install(update)
         self.kept[self.applied] = update
         self.last_required = self.applied
         if replica in self.view.members and replica != self.io.id:
@@ -505,6 +505,10 @@ class PrimaryBackup(RecordCountingProtocol):
         return change.replica in self.view.members and progress is not None and progress.acked is not None
 
     # ---- updates
+
+    def _append_and_install(self, update: list[Any]) -> Any:
+        self._append({"type": "entry", "entry": update})
+        return self._install(update)
 
     def _install(self, update: list[Any]) -> Any:
         """Install an update that is in the journal. Returns the result of its operation."""
@@ -561,8 +565,7 @@ class PrimaryBackup(RecordCountingProtocol):
             return
         for number, update in enumerate(message["entries"], message["first"]):
             if number == self.applied + 1:
-                self._append({"type": "entry", "entry": update})
-                self._install(update)
+                self._append_and_install(update)
         self._send(sender, {"type": "ok", "applied": self.applied})
 
     def _on_ok(self, sender: str, view: View, message: Message) -> None:
@@ -617,8 +620,7 @@ class PrimaryBackup(RecordCountingProtocol):
         self._send(sender, {"type": "ok", "applied": self.applied})
 
     def _compact(self) -> None:
-        self.io.compact([self._state()])
-        self.record_count = 1
+        self._replace_journal([self._state()])
 
     # ---- views
 

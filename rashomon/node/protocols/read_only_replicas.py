@@ -556,8 +556,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         self.clients = ClientTable(state["clients"])
 
     def _compact(self) -> None:
-        self.io.compact([self._state()])
-        self.record_count = 1
+        self._replace_journal([self._state()])
 
     # ---- messages
 

@@ -9,8 +9,8 @@ from rashomon.node.protocol import Io, Protocol, ProtocolOptions, Record
 class RecordCountingProtocol(Protocol):
     """A protocol that tracks the number of records in its journal.
 
-    Records appended through `_append` are counted. Subclasses must set `record_count` when they recover or compact the
-    journal.
+    Records written through `_append` and `_replace_journal` are counted. Subclasses must set `record_count` when they
+    recover, or compact the journal in another way.
     """
 
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
@@ -23,3 +23,7 @@ class RecordCountingProtocol(Protocol):
     def _append(self, record: Record) -> None:
         self.io.append(record)
         self.record_count += 1
+
+    def _replace_journal(self, records: list[Record]) -> None:
+        self.io.compact(records)
+        self.record_count = len(records)

@@ -454,8 +454,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         records: list[Record] = [{**self._state(), "aborted": dict(self.aborted)}]
         if self.prepared is not None:
             records.append({"type": "prepared", "number": self.prepared.number, "request": self.prepared.request})
-        self.io.compact(records)
-        self.record_count = len(records)
+        self._replace_journal(records)
 
     def _on_behind(self, sender: str, message: Message) -> None:
         """Send the whole state to a replica that lacks more than one decision, which happens only after it has lost its

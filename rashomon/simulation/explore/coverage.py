@@ -34,6 +34,8 @@ _NETWORK_OPTIONS = (
     "clock_drift",
 )
 
+_Rows = dict[str, dict[str, int]]
+
 
 class Coverage:
     """Counters of the events that occurred in explored runs, keyed by the section, row and column of the coverage tables."""
@@ -48,15 +50,15 @@ class Coverage:
     def add(self, other: Coverage) -> None:
         self.counts.update(other.counts)
 
-    def rows(self, section: str) -> dict[str, dict[str, int]]:
+    def rows(self, section: str) -> _Rows:
         """Return the counts of one section as a nested mapping from row to column to count, sorted by name."""
-        rows: dict[str, dict[str, int]] = {}
+        rows: _Rows = {}
         for name, row, column in sorted(self.counts):
             if name == section:
                 rows.setdefault(row, {})[column] = self.counts[name, row, column]
         return rows
 
-    def as_json(self) -> dict[str, dict[str, dict[str, int]]]:
+    def as_json(self) -> dict[str, _Rows]:
         return {section: self.rows(section) for section in sorted({section for section, _, _ in self.counts})}
 
 

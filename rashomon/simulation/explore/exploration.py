@@ -10,7 +10,7 @@ from __future__ import annotations
 import itertools
 import threading
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Executor, Future, wait
 from dataclasses import dataclass, field
@@ -326,10 +326,10 @@ class Exploration:
     @property
     def runs_by_kind(self) -> Mapping[FindingKind, int]:
         """How many runs had a finding of each kind, over all cases."""
-        counts: dict[FindingKind, int] = {}
+        counts: Counter[FindingKind] = Counter()
         for case in self.cases:
             for kind, finding in case.findings.items():
-                counts[kind] = counts.get(kind, 0) + finding.runs
+                counts[kind] += finding.runs
         return counts
 
     def run(

@@ -35,6 +35,8 @@ from rashomon.simulation.simulator.run import SimulationResult, simulate
 _MEASUREMENTS = ("availability", "faults")
 """The checkers that are skipped during exploration, because they only take measurements and never report findings."""
 
+_Proof = tuple[tuple[int, int], ...]
+
 
 class FindingKind(NamedTuple):
     """A checker and an anomaly name, such as `linearizable: stale read`. The findings of one bug usually have the same
@@ -74,13 +76,13 @@ class RunFinding:
     """Whether a live replica was suspected to be dead in this run. Some protocols do not promise to tolerate that."""
     crash_signature: str = ""
     """For a crash of a program, the words that identify its error."""
-    proof: tuple[tuple[int, int], ...] = ()
+    proof: _Proof = ()
     """The process and the invocation time of each operation that proves the finding."""
     first_success_ns: int = 0
     """The time at which the first operation of the run succeeded, or 0."""
     keys: frozenset[str] = frozenset()
     """The keys of the operations that prove the finding."""
-    other_proofs: tuple[tuple[tuple[int, int], ...], ...] = ()
+    other_proofs: tuple[_Proof, ...] = ()
     """The proofs of the run's later findings of the same kind."""
     keeps_operations: bool = False
     """Whether shrinking may remove no operation, because a run without operations has such a finding too."""
@@ -179,11 +181,12 @@ def findings_of(
     return () if interrupt is not None and interrupt.is_set() else findings
 
 
-def same_finding(spec: RunSpec, finding: RunFinding, interrupt: threading.Event) -> RunFinding | None:
+def same_finding(
+    spec: RunSpec, finding: RunFinding, interrupt: threading.Event, stop_at_violation: bool = False
+) -> RunFinding | None:
     """Simulate a run and return its first finding that reproduces `finding` (see `RunFinding.reproduces`), or None."""
-    return next(
-        (candidate for candidate in findings_of(spec, interrupt=interrupt) if candidate.reproduces(finding)), None
-    )
+    findings = findings_of(spec, stop_at_violation, interrupt)
+    return next((candidate for candidate in findings if candidate.reproduces(finding)), None)
 
 
 def has_finding(spec: RunSpec, kind: FindingKind, stop_at_violation: bool = False) -> bool:

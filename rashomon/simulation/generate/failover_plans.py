@@ -29,12 +29,13 @@ from rashomon.harness.spec.failover import (
     RepairStep,
     WaitStep,
 )
-from rashomon.harness.spec.run import ExploreSpec, FaultChoice, RunSpec
+from rashomon.harness.spec.run import ExploreSpec, RunSpec
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.workload import Memory, keys_of
 from rashomon.node.machine import Operation
 from rashomon.simulation.generate.option_values import log_uniform, override_options, run_rng
 from rashomon.simulation.generate.targeted_faults import aimable_outages
+from rashomon.simulation.generate.triggered_faults import FaultPool
 
 # Times are multiples of `ExploreSpec.election_seconds`.
 _LATENCIES = (0.004, 0.015)
@@ -58,7 +59,7 @@ DISTINCT_VALUES = {"values": (1_000_000,)}
 _WORKLOAD_OPTIONS = {"shared_keys": (1, 3, 12, 12, 12, 12), **DISTINCT_VALUES, "write": (4.0,), "cas": (0.5, 0.5, 4.0)}
 
 
-def with_failover_plan(run: RunSpec, faults: Sequence[FaultChoice], allowed: ExploreSpec) -> RunSpec | None:
+def with_failover_plan(run: RunSpec, faults: FaultPool, allowed: ExploreSpec) -> RunSpec | None:
     """Replace the clients and the faults of a run with a random plan that uses only `faults`.
 
     Returns None if the program has no known leader, or the campaign leaves no room for a plan.
@@ -97,7 +98,7 @@ def with_failover_plan(run: RunSpec, faults: Sequence[FaultChoice], allowed: Exp
 class _Planner:
     """Generates the rounds of one plan. Each plan uses only some kinds of steps, so that they do not mask each other."""
 
-    def __init__(self, run: RunSpec, faults: Sequence[FaultChoice], unit: float, rng: random.Random) -> None:
+    def __init__(self, run: RunSpec, faults: FaultPool, unit: float, rng: random.Random) -> None:
         self._rng = rng
         self._unit = unit
         self._hop = max(run.simulation.mean_latency_ms / 1000, 0.0001) / unit

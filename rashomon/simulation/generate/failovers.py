@@ -14,7 +14,7 @@ These runs have steady traffic. Most seeds instead get a sparse run from `rashom
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import cast
 
 from rashomon.faults.fault import RunContext
@@ -22,7 +22,8 @@ from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec, Trigger, TriggerEvent
 from rashomon.simulation.generate.failover_plans import DISTINCT_VALUES, with_failover_plan
 from rashomon.simulation.generate.option_values import is_free, log_uniform, override_options, run_rng
-from rashomon.simulation.generate.targeted_faults import aimable_outages
+from rashomon.simulation.generate.targeted_faults import aimable_outages, fault_names
+from rashomon.simulation.generate.triggered_faults import FaultPool
 
 SHARE_WITH_FAILOVERS = 0.85
 SHARE_WITH_PLAN = 0.85  # of the runs with failovers
@@ -47,7 +48,7 @@ _SHARE_WITH_JITTER = 0.7
 
 
 def add_failovers(
-    run: RunSpec, faults: Sequence[FaultChoice], allowed: ExploreSpec, context: RunContext, max_seconds: float
+    run: RunSpec, faults: FaultPool, allowed: ExploreSpec, context: RunContext, max_seconds: float
 ) -> RunSpec:
     """For some seeds, replace the faults and the pace of a run. `faults` lists all faults that the campaign allows."""
     rng, unit = run_rng(run.seed, "failovers"), allowed.election_seconds
@@ -61,7 +62,7 @@ def add_failovers(
     splits = [fault for fault in usable if fault_traits(fault.fault).isolation and "target" not in fault.stated]
     streams = [_hit_leaders(outages, splits, allowed, rng)]
     streams += _disturb_messages(usable, seconds, unit, rng)
-    name = "+".join(dict.fromkeys(choice.fault for stream in streams for choice in stream.choices))
+    name = "+".join(fault_names(streams))
     simulation = run.simulation
     if allowed.network and rng.random() < _SHARE_WITH_JITTER:  # elections overlap only if messages take long enough
         jitter = min(unit * rng.uniform(*_JITTERS), run.clients.timeout_seconds * _MAX_JITTER_PER_TIMEOUT)
@@ -83,9 +84,7 @@ def add_failovers(
     )
 
 
-def _hit_leaders(
-    outages: Sequence[FaultChoice], splits: Sequence[FaultChoice], allowed: ExploreSpec, rng: random.Random
-) -> FaultStream:
+def _hit_leaders(outages: FaultPool, splits: FaultPool, allowed: ExploreSpec, rng: random.Random) -> FaultStream:
     """Return a stream of `outages` of the current leader. In some runs, the campaign's own partitions are mixed in."""
     unit, choices = allowed.election_seconds, []
     share_of_splits = rng.choice((0.0, 0.0, 0.0, 0.5)) if splits else 0.0
@@ -125,9 +124,7 @@ def _leader_trigger(allowed: ExploreSpec, rng: random.Random) -> Trigger:
     )
 
 
-def _disturb_messages(
-    faults: Sequence[FaultChoice], seconds: float, unit: float, rng: random.Random
-) -> Iterator[FaultStream]:
+def _disturb_messages(faults: FaultPool, seconds: float, unit: float, rng: random.Random) -> Iterator[FaultStream]:
     """Yield message faults that last for the whole run. A delayed message can arrive a few elections later."""
     for fault in faults:
         if fault_traits(fault.fault).category == "message" and rng.random() < _SHARE_WITH_MESSAGE_FAULT:

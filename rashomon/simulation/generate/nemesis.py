@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
 
 from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
@@ -14,9 +13,11 @@ from rashomon.simulation.generate.option_values import log_uniform, randomize_op
 from rashomon.simulation.generate.targeted_faults import (
     FaultSpace,
     add_targeted_faults,
+    fault_names,
     is_aimed,
     is_long_isolation,
 )
+from rashomon.simulation.generate.triggered_faults import FaultPool
 
 MAX_SMALL_POOL = 4  # If a campaign has at most this many faults, a run uses half of them on average.
 # If a campaign has more than `MAX_SMALL_POOL` faults, a run uses one of these fractions of them. With many faults at
@@ -52,12 +53,11 @@ def generate_nemesis(
         streams = [_begin_later(stream) if is_long_isolation(stream) else stream for stream in streams]
     while max_concurrent(plan_injections(streams, duration, seed)) > MAX_ACTIVE_FAULTS:
         streams.pop()
-    faults = [choice.fault for stream in streams for choice in stream.choices]
     kinds = sorted({choice.fault for choice in pool})
-    return NemesisSpec(name="+".join(dict.fromkeys(faults)) or "none", streams=streams, allowed=kinds)
+    return NemesisSpec(name="+".join(fault_names(streams)) or "none", streams=streams, allowed=kinds)
 
 
-def _membership_changes(pool: Sequence[FaultChoice], context: RunContext, rng: random.Random) -> list[FaultStream]:
+def _membership_changes(pool: FaultPool, context: RunContext, rng: random.Random) -> list[FaultStream]:
     """Generate frequent membership changes, if the campaign has any. No other fault would start this procedure."""
     changes = [fault for fault in pool if fault_traits(fault.fault).category == "membership"]
     chosen = rng.choices(changes, k=rng.randint(1, 3)) if changes else []
@@ -72,9 +72,7 @@ def _membership_changes(pool: Sequence[FaultChoice], context: RunContext, rng: r
     ]
 
 
-def _lasting_skew(
-    pool: Sequence[FaultChoice], context: RunContext, duration: float, rng: random.Random
-) -> list[FaultStream]:
+def _lasting_skew(pool: FaultPool, context: RunContext, duration: float, rng: random.Random) -> list[FaultStream]:
     """In some runs, keep changing clocks, if the campaign allows it. A wrong clock does harm only during another fault."""
     faults = [fault for fault in pool if fault_traits(fault.fault).skews_clocks]
     if not faults or rng.random() >= _LASTING_SKEW_SHARE:
@@ -104,7 +102,7 @@ def _randomize_fault(fault: FaultChoice, context: RunContext, rng: random.Random
     return None
 
 
-def _generate_schedule(faults: Sequence[FaultChoice], rng: random.Random) -> list[FaultStream]:
+def _generate_schedule(faults: FaultPool, rng: random.Random) -> list[FaultStream]:
     """Generate a random schedule. Either each fault gets a separate interval, or all faults take turns in a single stream."""
     if not faults:
         return []

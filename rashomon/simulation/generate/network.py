@@ -16,6 +16,7 @@ from rashomon.harness.spec.run import (
 )
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.simulation.generate.option_values import (
+    FieldValues,
     is_free,
     log_uniform,
     run_rng,
@@ -109,7 +110,7 @@ def randomize_network(case: RunSpec, system: Named, has_two_leaders: bool, is_ai
     return simulation.model_copy(update=chosen)
 
 
-def rare_delays(seed: int) -> dict[str, Any]:
+def rare_delays(seed: int) -> FieldValues:
     """Return the simulation settings that delay rare messages. For some seeds, there are none."""
     rng = run_rng(seed, "rare delays")
     if rng.random() >= _RARE_DELAYS_SHARE:

@@ -26,6 +26,9 @@ OptionValues = Mapping[str, Sequence[Any]]
 SIZES = (1, 2, 2, 5, 5, 20, 100, 128, 256, 1000)
 """The candidate values for integer options: small sizes that a short run exceeds, and typical boundaries in code."""
 
+FieldValues = dict[str, Any]
+"""Values for some fields of a spec, or for some options of a fault or protocol, by name."""
+
 
 @functools.cache
 def free_options(model: type[ProtocolOptions]) -> OptionValues:

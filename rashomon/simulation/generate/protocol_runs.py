@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Sequence
-from typing import Any
 
 from pydantic import ValidationError
 
@@ -16,7 +15,7 @@ from rashomon.harness.spec.run import ClientsSpec, ExploreSpec, Named, RunSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.simulation.generate.nemesis import generate_nemesis
 from rashomon.simulation.generate.network import estimate_operation_seconds, farthest_delay_ms, randomize_network
-from rashomon.simulation.generate.option_values import free_options, is_free, log_uniform, run_rng
+from rashomon.simulation.generate.option_values import FieldValues, free_options, is_free, log_uniform, run_rng
 from rashomon.simulation.generate.settings import CLUSTER_SIZES, MIN_SECONDS, choose_replicas, randomize_workload
 from rashomon.simulation.generate.targeted_faults import FaultSpace, is_aimed, is_long_isolation
 from rashomon.simulation.generate.triggered_faults import RUN_PER_UNKNOWN_TIMER, possible_triggers
@@ -140,7 +139,7 @@ def _randomize_protocol(
     model = PROTOCOLS[case.system.name].Options
     defaults = model().model_dump(mode="json")
     options = dict(case.system.options)
-    chosen: dict[str, Any] = {}
+    chosen: FieldValues = {}
     factor = max(_choose_timeout_factor(allowed, seed), min_factor)
     listed, possible = protocol_traits(case.system.name).explored_values, free_options(model)
     for name, default in defaults.items():
@@ -220,7 +219,7 @@ def _add_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[floa
     Without a burst, that leader would have only a few uncommitted requests, because each client has one pending
     operation and soon switches to another replica.
     """
-    changes: dict[str, Any] = {
+    changes: FieldValues = {
         "concurrency": min(rng.choice(_BURST_CLIENTS) * limits.concurrency, 200),
         "timeout_seconds": round(min(log_uniform(rng, *_BURST_TIMEOUT), clients.timeout_seconds), 2)
         or clients.timeout_seconds,

@@ -28,6 +28,7 @@ from rashomon.simulation.generate.option_values import (
     run_rng,
 )
 from rashomon.simulation.generate.triggered_faults import (
+    FaultPool,
     discovering_streams,
     message_events,
     requested_streams,
@@ -53,9 +54,9 @@ class FaultSpace:
     """The faults that a run may use, and what is known about its system for aiming them."""
 
     context: RunContext
-    pool: Sequence[FaultChoice]
+    pool: FaultPool
     """All faults that the campaign allows."""
-    aimable: Sequence[FaultChoice]
+    aimable: FaultPool
     """The faults from which targeted faults are made."""
     timers: Sequence[float]
     """The system's timeouts in seconds, which some outages outlast."""
@@ -99,7 +100,7 @@ def add_targeted_faults(
     return [*kept, *isolation, *crashes, *triggered]
 
 
-def aimable_outages(faults: Sequence[FaultChoice]) -> list[FaultChoice]:
+def aimable_outages(faults: FaultPool) -> list[FaultChoice]:
     """Return the faults that separate a program's node from its peers, and that may be aimed at any node."""
     outages = (free_if_random(fault) for fault in faults if fault_traits(fault.fault).outage_phrase)
     return [fault for fault in outages if fault_traits(fault.fault).trigger_seconds and _has_free_target(fault)]
@@ -137,7 +138,7 @@ def _generate_triggered_faults(space: FaultSpace, allowed: ExploreSpec, seed: in
 
 
 def _generate_leader_isolation(
-    faults: Sequence[FaultChoice], context: RunContext, is_requested: bool, rng: random.Random
+    faults: FaultPool, context: RunContext, is_requested: bool, rng: random.Random
 ) -> list[FaultStream]:
     """Generate a stream that repeatedly isolates the leader. If the campaign has kills, half of the runs also get a
     stream that crashes followers.
@@ -171,9 +172,7 @@ def is_long_isolation(stream: FaultStream) -> bool:
     )
 
 
-def _generate_follower_crashes(
-    faults: Sequence[FaultChoice], context: RunContext, rng: random.Random
-) -> list[FaultStream]:
+def _generate_follower_crashes(faults: FaultPool, context: RunContext, rng: random.Random) -> list[FaultStream]:
     """Generate a stream that periodically kills and restarts a follower, or any replica if the protocol has no leader."""
     kill = _find_kill(faults)
     if kill is None:
@@ -185,9 +184,7 @@ def _generate_follower_crashes(
     return [FaultStream(choices=[choice], every_seconds=interval, first_seconds=1.0)]
 
 
-def _generate_staggered_crash(
-    faults: Sequence[FaultChoice], context: RunContext, rng: random.Random
-) -> list[FaultStream]:
+def _generate_staggered_crash(faults: FaultPool, context: RunContext, rng: random.Random) -> list[FaultStream]:
     """In some runs, generate two streams that crash the leader first and all replicas later, and restart them together.
 
     The former leader then restarts with outdated data. Random kills never cause this, because each is healed before the
@@ -221,7 +218,7 @@ def _can_isolate(fault: FaultChoice) -> bool:
     return fault_traits(fault.fault).isolation is not None
 
 
-def _find_kill(faults: Sequence[FaultChoice]) -> FaultChoice | None:
+def _find_kill(faults: FaultPool) -> FaultChoice | None:
     """Return the first fault that kills replicas and whose target the campaign does not set, or None."""
     return next((fault for fault in faults if fault_traits(fault.fault).kills_target and _has_free_target(fault)), None)
 
@@ -237,3 +234,8 @@ def without_fault(stream: FaultStream, *faults: str) -> FaultStream | None:
     """Return the stream without the named faults, or None if no fault remains in it."""
     choices = [choice for choice in stream.choices if choice.fault not in faults]
     return stream.model_copy(update={"choices": choices}) if choices else None
+
+
+def fault_names(streams: Sequence[FaultStream]) -> list[str]:
+    """Return the distinct names of the streams' faults, in order."""
+    return list(dict.fromkeys(choice.fault for stream in streams for choice in stream.choices))

@@ -51,9 +51,12 @@ _REPLIES_BETWEEN_FAULTS = (0, 1, 1, 4, 4, 12, 12, 25)  # with 0, one recovery af
 _Hits = Literal["replica", "peer", "target"]
 _HITS: tuple[_Hits, ...] = ("replica", "replica", "peer")
 
+FaultPool = Sequence[FaultChoice]
+"""The faults that a generator may choose from."""
+
 
 def requested_streams(
-    faults: Sequence[FaultChoice], triggers: Mapping[str, Sequence[str]], rng: random.Random
+    faults: FaultPool, triggers: Mapping[str, Sequence[str]], rng: random.Random
 ) -> Iterator[FaultStream]:
     """Yield a stream for each of the campaign's triggers whose fault is among `faults`."""
     faults_by_name = {fault.fault: fault for fault in faults}
@@ -64,7 +67,7 @@ def requested_streams(
 
 
 def discovering_streams(
-    faults: Sequence[FaultChoice],
+    faults: FaultPool,
     hints: Sequence[str],
     timers: Sequence[float],
     context: RunContext,
@@ -113,7 +116,7 @@ def message_events(message_types: Sequence[str]) -> list[str]:
     return [f"{event} {kind}".rstrip() for event in ("send", "deliver") for kind in message_types]
 
 
-def _choose(faults: Sequence[FaultChoice], rng: random.Random) -> FaultChoice:
+def _choose(faults: FaultPool, rng: random.Random) -> FaultChoice:
     return rng.choices(faults, [_weight(fault) for fault in faults])[0]
 
 

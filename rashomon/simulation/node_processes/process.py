@@ -21,6 +21,9 @@ The function may raise an exception to stop a program that writes too much. The 
 delivered the bytes, and the caller then kills the process.
 """
 
+Variables = Mapping[str, str]
+"""The environment variables of a program."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class Launch:
@@ -29,7 +32,7 @@ class Launch:
     command: Sequence[str]
     directory: Path
     """The working directory. It belongs to this node, and survives a kill."""
-    environment: Mapping[str, str]
+    environment: Variables
     """The complete environment of the program."""
     seed: int
     """In virtual time, determines the program's random bytes and the order of its threads. Differs for each incarnation."""

@@ -10,7 +10,7 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec, SimulationSpec
 from rashomon.simulation.explore.simulate_and_check import FindingKind, check_run, findings_of, has_finding
 from rashomon.simulation.generate.run import generate_run
-from rashomon.simulation.generate.targeted_faults import without_fault
+from rashomon.simulation.generate.targeted_faults import fault_names, without_fault
 from rashomon.simulation.selftest.cases import focus_faults
 from rashomon.simulation.shrink.shrink import shrink
 from rashomon.simulation.shrink.size import RunSize
@@ -117,11 +117,11 @@ def _find_needed_scheduled_faults(spec: RunSpec, kind: FindingKind) -> tuple[str
     if kind.is_stall or has_finding(without_check, kind):
         spec, killed = (spec if kind.is_stall else without_check), ()
     streams = spec.nemesis.streams
-    for name in dict.fromkeys(choice.fault for stream in streams for choice in stream.choices):
+    for name in fault_names(streams):
         rest = [fewer for stream in streams if (fewer := without_fault(stream, name)) is not None]
         if has_finding(spec.model_copy(update={"nemesis": spec.nemesis.model_copy(update={"streams": rest})}), kind):
             streams = rest
-    return tuple(dict.fromkeys((*killed, *(choice.fault for stream in streams for choice in stream.choices))))
+    return tuple(dict.fromkeys((*killed, *fault_names(streams))))
 
 
 def _scenario(spec: RunSpec) -> ScenarioSpec:

@@ -6,7 +6,7 @@ import random
 from typing import Any
 
 from rashomon.harness.spec.run import RunSpec, ScenarioSpec
-from rashomon.simulation.explore.simulate_and_check import RunFinding, findings_of
+from rashomon.simulation.explore.simulate_and_check import RunFinding, same_finding
 from rashomon.simulation.shrink.budget import ShrinkBudget
 from rashomon.simulation.shrink.scenario_edits import clip_faults
 from rashomon.simulation.shrink.size import Progress, RunSize
@@ -73,8 +73,7 @@ class ShrinkAttempts:
 
     def _reproduce(self, spec: RunSpec, stop_at_violation: bool) -> RunFinding | None:
         """Simulate a run, and return its finding that reproduces the original finding, or None."""
-        findings = findings_of(spec, stop_at_violation, self._budget.interrupt(self._share))
-        return next((finding for finding in findings if finding.reproduces(self.finding)), None)
+        return same_finding(spec, self.finding, self._budget.interrupt(self._share), stop_at_violation)
 
     def _try_scenario(self, **changes: Any) -> bool:
         return self._try(scenario=self._scenario.model_copy(update=changes))

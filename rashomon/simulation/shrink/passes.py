@@ -15,6 +15,7 @@ from typing import Any, ClassVar
 
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec.run import RunSpec, ScenarioFault, ScenarioSpec, SimulationSpec
+from rashomon.simulation.generate.option_values import FieldValues
 from rashomon.simulation.shrink.attempts import BudgetUsedUp, ShrinkAttempts
 from rashomon.simulation.shrink.ddmin import minimize
 from rashomon.simulation.shrink.scenario_edits import (
@@ -202,7 +203,7 @@ class Shrinker(ShrinkAttempts, ABC):
     def _try_replicas(self, scenario: ScenarioSpec, count: int) -> bool:
         return self._try(**self._changes_for_replicas(scenario, count))
 
-    def _changes_for_replicas(self, scenario: ScenarioSpec, count: int) -> dict[str, Any]:
+    def _changes_for_replicas(self, scenario: ScenarioSpec, count: int) -> FieldValues:
         scenario = keep_replicas(scenario, self.smallest.replica_names[:count])
         return {"replicas": count, "names": self.smallest.names[:count], "scenario": scenario}
 

@@ -23,6 +23,7 @@ from rashomon.harness.spec.run import RunSpec, ScenarioFault, ScenarioOperation,
 from rashomon.harness.workloads.workload import keys_of
 from rashomon.node.machine import Operation
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
+from rashomon.simulation.generate.option_values import FieldValues
 from rashomon.simulation.shrink.ddmin import Item, minimize
 
 # Operations
@@ -55,7 +56,7 @@ def likely_operations(
 # Faults
 
 
-def single_replica_partitions(allowed: Iterable[str], replicas: Sequence[str]) -> list[tuple[str, dict[str, Any]]]:
+def single_replica_partitions(allowed: Iterable[str], replicas: Sequence[str]) -> list[tuple[str, FieldValues]]:
     """Return the name and options of each allowed fault that isolates one replica. Two-way partitions precede one-way
     ones.
     """
@@ -74,7 +75,7 @@ def join_faults(faults: Sequence[ScenarioFault], first: ScenarioFault, second: S
     return [joined if fault is first else fault for fault in faults if fault is not second]
 
 
-def simpler_faults(fault: ScenarioFault, allowed: Iterable[str], targets: Sequence[str]) -> Iterator[dict[str, Any]]:
+def simpler_faults(fault: ScenarioFault, allowed: Iterable[str], targets: Sequence[str]) -> Iterator[FieldValues]:
     """Yield field updates that turn `fault` into a simpler allowed fault, starting with the simplest."""
     ranks = {name: rank for name in allowed if (rank := recorded_fault_traits(name).shrink_rank) is not None}
     own_rank = ranks.get(fault.fault, math.inf) if _has_simplest_options(fault) else math.inf
@@ -248,7 +249,7 @@ def minimize_by_group(
         minimize(groups, are_enough)
 
 
-def default_timeouts(spec: RunSpec) -> Iterator[dict[str, Any]]:
+def default_timeouts(spec: RunSpec) -> Iterator[FieldValues]:
     """Yield changes to the spec that reset the timeouts, first without and then with scaling the scenario's times."""
     assert spec.scenario is not None
     options, defaults = spec.system.options, _defaults(spec)
@@ -273,6 +274,6 @@ def default_sizes(spec: RunSpec) -> Iterator[tuple[str, Any]]:
             yield name, defaults[name]
 
 
-def _defaults(spec: RunSpec) -> dict[str, Any]:
-    defaults: dict[str, Any] = PROTOCOLS[spec.system.name].Options().model_dump(mode="json")
+def _defaults(spec: RunSpec) -> FieldValues:
+    defaults: FieldValues = PROTOCOLS[spec.system.name].Options().model_dump(mode="json")
     return defaults

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits
@@ -34,6 +33,7 @@ from rashomon.harness.workloads.workload import Workload
 from rashomon.node.machine import Operation
 from rashomon.node.registry import declared_traits
 from rashomon.simulation.explore.simulate_and_check import FindingKind
+from rashomon.simulation.generate.option_values import FieldValues
 from rashomon.simulation.simulator.run import SimulationResult
 
 _RELIABLE_NETWORK = {
@@ -87,7 +87,7 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     simulation = _RELIABLE_NETWORK if keeps_check else {**_RELIABLE_NETWORK, "liveness_seconds": 0.0}
     if spec.cluster_kind.runs_servers:  # single TCP segments mean nothing to a reader, so their faults stay as they are
         scenario, simulation = scenario.model_copy(update={"messages": {}}), {}
-    changes: dict[str, Any] = {
+    changes: FieldValues = {
         "scenario": scenario,
         "nemesis": NemesisSpec(name="scenario", allowed=sorted(spec.allowed_faults)),
         "explore": None,
@@ -176,7 +176,7 @@ def _faults(simulated: SimulationResult) -> list[ScenarioFault]:
     return faults
 
 
-def _options_by_target(fault: str, options: dict[str, Any], injection: RecordedInjection) -> list[dict[str, Any]]:
+def _options_by_target(fault: str, options: FieldValues, injection: RecordedInjection) -> list[FieldValues]:
     """Split a fault into one fault per target, and return the options of each.
 
     A fault is not split if it has no target, or if it is a partition that its target does not determine. Nor is a link

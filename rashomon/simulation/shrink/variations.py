@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, subseed
 from rashomon.harness.campaign.case_names import without_seed
@@ -35,7 +35,9 @@ from rashomon.harness.spec.run import (
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.simulation.explore.simulate_and_check import RunFinding
+from rashomon.simulation.generate.option_values import FieldValues
 from rashomon.simulation.generate.settings import MIN_REPLICAS
+from rashomon.simulation.generate.targeted_faults import fault_names
 from rashomon.simulation.shrink.scenario_edits import change_times, likely_operations, sent_seconds
 
 SNAPSHOT_OPTIONS = ("snapshot_every", "compact_every")
@@ -122,9 +124,8 @@ def _choose_faults(spec: RunSpec, duration: float, rng: random.Random) -> Nemesi
     ]
     chosen = [rng.choice(pool) for _ in range(rng.choice(_FAULT_COUNTS))] if pool else []
     streams = [_inject_once(stream, duration, rng) for stream in chosen]
-    faults = [choice.fault for stream in streams for choice in stream.choices]
     allowed = sorted(spec.allowed_faults)
-    return NemesisSpec(name="+".join(dict.fromkeys(faults)) or "none", streams=streams, allowed=allowed)
+    return NemesisSpec(name="+".join(fault_names(streams)) or "none", streams=streams, allowed=allowed)
 
 
 def _inject_once(stream: FaultStream, duration: float, rng: random.Random) -> FaultStream:
@@ -189,7 +190,7 @@ def _move(seconds: float, spread: float, rng: random.Random) -> float:
     return max(0.0, round(seconds + rng.gauss(0.0, spread), 6))
 
 
-def random_excerpt(spec: RunSpec, finding: RunFinding, startup_seconds: float, rng: random.Random) -> dict[str, Any]:
+def random_excerpt(spec: RunSpec, finding: RunFinding, startup_seconds: float, rng: random.Random) -> FieldValues:
     """Return changes that turn the run into an excerpt. `startup_seconds` is the time until the cluster serves requests."""
     scenario = spec.scenario
     assert scenario is not None

@@ -92,13 +92,17 @@ _SAME_REQUEST_NS = SECOND // 2  # an ID that is sent again within this time belo
 
 Deliver = Callable[..., object]
 
+_RandomStream = Callable[[], float]
+
+CountsByCategory = dict[str, Counter[str]]
+
 
 class _MessageType:
     """The counters and the random stream for all messages of one type in one direction of a link."""
 
     __slots__ = ("extra_ns", "latest", "next_random", "sent", "sent_at")
 
-    def __init__(self, next_random: Callable[[], float], extra_ns: int) -> None:
+    def __init__(self, next_random: _RandomStream, extra_ns: int) -> None:
         self.next_random = next_random
         """Returns the next random number of this message type, in the range [0, 1)."""
         self.sent = 0
@@ -196,7 +200,7 @@ class VirtualNetwork:
         self._trace = trace
         self._needs_names = trace is not None or bool(overrides) or settings.old_copies > 0 or settings.old_answers
         """Whether every message needs a name, even if it is delivered normally."""
-        self._affected: dict[str, Counter[str]] = {delivery: Counter() for delivery in ("lost", "late", "duplicated")}
+        self._affected: CountsByCategory = {delivery: Counter() for delivery in ("lost", "late", "duplicated")}
         self._holder: MessageHolder | None = None
         self._rare_delays: RareDelays | None = None
         self._lost_responses = LostResponses(seed)
@@ -227,7 +231,7 @@ class VirtualNetwork:
         for link in self._conditions:
             self._set_packet_faults(link, NO_PACKET_FAULTS)
 
-    def counts(self) -> dict[str, Counter[str]]:
+    def counts(self) -> CountsByCategory:
         """Count the messages between replicas by type. The keys are `sent`, `lost`, `late` and `duplicated`."""
         sent: Counter[str] = Counter()
         for link, direction in self.requests.items():
@@ -581,7 +585,7 @@ class VirtualNetwork:
         """Give the message type a new random stream when its next message is sent. Creating streams is slow, and most
         are never used.
         """
-        stream: Callable[[], float] | None = None
+        stream: _RandomStream | None = None
 
         def next_random() -> float:
             nonlocal stream
@@ -591,7 +595,7 @@ class VirtualNetwork:
 
         message_type.next_random = next_random
 
-    def _random_stream(self, direction: LinkDirection, kind: str) -> Callable[[], float]:
+    def _random_stream(self, direction: LinkDirection, kind: str) -> _RandomStream:
         name = kind.encode(errors="backslashreplace").decode()  # JSON allows lone surrogates, but a seed doesn't
         return rng_for(self._seed, "message", direction.name, name, *self._seed_names).random
 

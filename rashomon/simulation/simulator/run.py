@@ -33,6 +33,7 @@ from rashomon.harness.history.trace import Step, Trace
 from rashomon.harness.invariants.invariants import CATCHES_UP
 from rashomon.harness.invariants.observations import InvariantViolation
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.text import counted
 from rashomon.harness.workloads.pacing import first_unused_process
 from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.protocol_checks import exception_in_user_code
@@ -41,7 +42,7 @@ from rashomon.simulation.simulator.cluster import SimulatedCluster
 from rashomon.simulation.simulator.event_loop import SECOND
 from rashomon.simulation.simulator.last_request import send_last_requests
 from rashomon.simulation.simulator.recording import InMemoryHistory, write_lines
-from rashomon.simulation.simulator.simulation import OutputObserver, RunControls, Simulation, Stalled
+from rashomon.simulation.simulator.simulation import Logs, OutputObserver, RunControls, Simulation, Stalled
 from rashomon.simulation.simulator.simulation import SimulationResult as SimulationResult
 from rashomon.simulation.simulator.world import ProtocolBug, World
 
@@ -94,7 +95,9 @@ def simulate(
     )
     with _attribute_protocol_bugs(spec), sequentially(), _rare_garbage_collection():
         if not spec.cluster_kind.simulates_executables:
-            return _simulate_protocol(spec, controls)
+            simulation = _ProtocolSimulation(spec, controls)
+            simulation.run()
+            return simulation.result()
         if spec.cluster_kind.runs_servers:
             from rashomon.simulation.simulator.servers.run import simulate_servers  # cannot be imported on Windows
 
@@ -102,12 +105,6 @@ def simulate(
         from rashomon.simulation.simulator.programs.run import simulate_programs  # cannot be imported on Windows
 
         return simulate_programs(spec, controls, directory)
-
-
-def _simulate_protocol(spec: RunSpec, controls: RunControls) -> SimulationResult:
-    simulation = _ProtocolSimulation(spec, controls)
-    simulation.run()
-    return simulation.result()
 
 
 @contextmanager
@@ -168,7 +165,7 @@ class _ProtocolSimulation(Simulation):
             stalled=self.stalled,
         )
 
-    def logs(self) -> dict[str, list[str]]:
+    def logs(self) -> Logs:
         return {name: self._log(replica.log_lines) for name, replica in self.cluster.hosts.items()}
 
     def _log(self, lines: Iterable[tuple[int, str]]) -> list[str]:
@@ -250,6 +247,18 @@ class _ProtocolSimulation(Simulation):
             self.stalled = Stalled(timed_out.sentence, timed_out.time_ns, tuple(replicas))
             self.history.note_observation(STALLED, timed_out.sentence, replicas)
 
+    def _note_if_liveness_untested(self, members: int) -> str | None:
+        spec = self.spec
+        if not spec.simulation.liveness_seconds:
+            return "liveness was not tested"
+        if members < 3:
+            return f"liveness was not tested: a cluster of {counted(members, 'replica')} tolerates no failure"
+        if spec.scenario is not None and not spec.scenario.operations:
+            return "liveness was not tested: the scenario has no operations"
+        if spec.clients.replica is not None:
+            return f"liveness was not tested: all clients use {spec.clients.replica}"
+        return None
+
     def _test_liveness(self) -> None:
         """Check that the smallest set of replicas that the protocol needs makes progress while the others are down or
         cut off.
@@ -260,22 +269,8 @@ class _ProtocolSimulation(Simulation):
             # killed.
             self.runtime.run_loop(limit_seconds, self._agree_about_members, every_ms=10)
         replicas = self.cluster.members()
-        if not limit_seconds:
-            self.history.note_observation(PROGRESS, "liveness was not tested")
-            return
-        if len(replicas) < 3:
-            count = "1 replica" if len(replicas) == 1 else f"{len(replicas)} replicas"
-            self.history.note_observation(
-                PROGRESS, f"liveness was not tested: a cluster of {count} tolerates no failure"
-            )
-            return
-        if self.spec.scenario is not None and not self.spec.scenario.operations:
-            self.history.note_observation(PROGRESS, "liveness was not tested: the scenario has no operations")
-            return
-        if self.spec.clients.replica is not None:
-            self.history.note_observation(
-                PROGRESS, f"liveness was not tested: all clients use {self.spec.clients.replica}"
-            )
+        if (note := self._note_if_liveness_untested(len(replicas))) is not None:
+            self.history.note_observation(PROGRESS, note)
             return
         needed = self._choose_needed_replicas(replicas)
         survivors = tuple(replica for replica in replicas if replica in needed)

@@ -27,6 +27,7 @@ from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.client_process import Task
 from rashomon.simulation.simulator.base_cluster import BaseCluster
 from rashomon.simulation.simulator.event_loop import SECOND, EventLoop, TooManyEvents
+from rashomon.simulation.simulator.network import CountsByCategory
 from rashomon.simulation.simulator.recording import InMemoryHistory, WrittenHistory, write_lines
 from rashomon.simulation.simulator.runtime import EventLoopStopped, SendOperation, SimulatedRuntime
 from rashomon.simulation.simulator.triggers import Triggers
@@ -34,6 +35,9 @@ from rashomon.simulation.simulator.world import BaseWorld
 
 OutputObserver = Callable[[int, str, str, bytes], None]
 """Receives each write of a program: the event loop's time, the node, `stdout` or `stderr`, and the bytes."""
+
+Logs = dict[str, list[str]]
+"""The lines of each replica's log."""
 
 
 @dataclass(frozen=True)
@@ -63,9 +67,9 @@ class SimulationResult:
     stalled: Stalled | None
     trace: list[Step] | None
     """The steps of the run (at most the last 500,000), or None if tracing was not requested."""
-    logs: dict[str, list[str]]
+    logs: Logs
     """The lines that each replica has logged."""
-    coverage: dict[str, Counter[str]]
+    coverage: CountsByCategory
     """Counters of the run's activity.
 
     `sent`, `lost`, `late` and `duplicated` count messages by type. `replicas` counts starts (`lives`), exits that were
@@ -181,7 +185,7 @@ class Simulation(ABC):
         """Make the last checks of a run that was not stopped early."""
 
     @abstractmethod
-    def logs(self) -> dict[str, list[str]]:
+    def logs(self) -> Logs:
         """Return the log lines of each replica, with their times."""
 
     @abstractmethod
@@ -242,7 +246,7 @@ class Simulation(ABC):
         ):
             nemesis.inject_now(planned)
 
-    def _coverage(self) -> dict[str, Counter[str]]:
+    def _coverage(self) -> CountsByCategory:
         leaders = [
             sample["replica"] for sample in self.samples if sample["role"] == self.cluster.leader_role is not None
         ]

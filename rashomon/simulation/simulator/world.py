@@ -86,6 +86,11 @@ class BaseWorld:
         if self.trace is not None:
             self.trace.shift(-self.began_ns)
 
+    def add_step(self, step_kind: str, replica: str, /, **more: object) -> None:
+        """Add a step to the trace, if the run is traced."""
+        if self.trace is not None:
+            self.trace.add(self.time_ns, step_kind, replica, **more)
+
     def fail(self, error: ProtocolBug) -> NoReturn:
         """Stop the run because of a bug in the user's protocol or program.
 

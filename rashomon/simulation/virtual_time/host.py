@@ -19,6 +19,9 @@ from rashomon.simulation.virtual_time.file_view import FileIdentity, FileView
 
 ANY, ANY_6, LOOPBACK, LOOPBACK_6 = "0.0.0.0", "::", "127.0.0.1", "::1"
 
+ByteRange = tuple[int, int] | None
+"""The part of a file that a sync covers, or None for the whole file."""
+
 
 class CallFailed(Exception):
     """Ends a handler, and makes its call fail with an error number."""
@@ -146,7 +149,7 @@ class HostDisk(Protocol):
 
     def record_size(self, file: DescriptorCopy) -> None: ...
 
-    def sync(self, file: DescriptorCopy | None, byte_range: tuple[int, int] | None) -> Generator[int, None, None]:
+    def sync(self, file: DescriptorCopy | None, byte_range: ByteRange) -> Generator[int, None, None]:
         """Sync a file, or all files if `file` is None. Yields the nanoseconds that the calling thread has to wait."""
 
 

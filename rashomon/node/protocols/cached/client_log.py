@@ -50,6 +50,8 @@ MESSAGE_TEMPLATES = {
     "refused": "rejected: the log of incarnation {life} is sealed",
 }
 
+OnStored = Callable[[], None]
+
 
 @dataclass
 class LogCopy:
@@ -98,7 +100,7 @@ class ClientLog:
         self._stored_at: dict[str, int | None] = dict.fromkeys(self._others, 0)
         """The position up to which each other replica has confirmed this cache's log, or None if unknown after a restart."""
         self._sent_at = 0.0
-        self._waiting: deque[tuple[int, Callable[[], None]]] = deque()
+        self._waiting: deque[tuple[int, OnStored]] = deque()
         self._seals: dict[str, Seal] = {}
         """The seal requests in progress, by the cache that owns the log."""
         self._record_count = 0
@@ -140,7 +142,7 @@ class ClientLog:
             self._stored_at = dict.fromkeys(self._others, 0)
             self._waiting.clear()
 
-    def append(self, changes: Changes, on_stored: Callable[[], None]) -> None:
+    def append(self, changes: Changes, on_stored: OnStored) -> None:
         """Commit the changes atomically, and call `on_stored` when they are durable.
 
         Does nothing if the log is already sealed. If the log is sealed later, the changes may never become durable.
@@ -154,7 +156,7 @@ class ClientLog:
             self._send()
         self.when_stored(on_stored)
 
-    def when_stored(self, on_stored: Callable[[], None]) -> None:
+    def when_stored(self, on_stored: OnStored) -> None:
         """Call `on_stored` when all entries appended so far are durable, or immediately if they already are."""
         if not self._waiting and self.stored >= self.own.position:
             on_stored()

@@ -26,7 +26,7 @@ from rashomon.node.protocols.cached.channel import Channel
 from rashomon.node.protocols.cached.client_log import Changes, ClientLog
 from rashomon.node.protocols.cached.options import CachedOptions
 from rashomon.node.protocols.cached.store import Store
-from rashomon.node.protocols.group import Group, GroupHost
+from rashomon.node.protocols.group import CommandArguments, Group, GroupHost
 
 READ, WRITE = "read", "write"
 """The access modes in which a cache can hold an item."""
@@ -98,7 +98,7 @@ class CacheServer:
 
     # ---- the store
 
-    def _submit(self, f: str, value: Mapping[str, Any], on_done: Callable[[], None] = lambda: None) -> None:
+    def _submit(self, f: str, value: CommandArguments, on_done: Callable[[], None] = lambda: None) -> None:
         """Submit a command to the replicated store.
 
         If the command fails or its outcome is unknown, the server resigns, because its soft state may now be wrong.
@@ -116,7 +116,7 @@ class CacheServer:
 
         self.paxos.submit(f, {**value, "term": self.term}, on_outcome)
 
-    def _reserved_by(self, command: Mapping[str, Any]) -> list[str]:
+    def _reserved_by(self, command: CommandArguments) -> list[str]:
         """Return the keys that must not be granted to any cache until the store has executed this command."""
         return list(command.get("changes", ()))
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
 
 from rashomon.node.protocol import Io, Message
+from rashomon.node.protocols.group import CommandArguments
 from rashomon.node.protocols.partitioned.group_state import Result
 from rashomon.node.protocols.partitioned.placement import Groups
 
@@ -14,6 +14,9 @@ OnResult = Callable[[Result | None], None]
 """A callback that receives a command's result, or None if the command timed out and its outcome is unknown."""
 
 _MAX_REDIRECTS = 3  # in a row; more suggest that the replicas disagree about the leader, so it is better to wait
+
+Send = Callable[[str, Message], None]
+"""Delivers a message to a replica, which may be this replica itself."""
 
 
 @dataclass
@@ -29,8 +32,7 @@ class OutgoingCommand:
 
 
 class CommandSender:
-    def __init__(self, io: Io, groups: Groups, retry_seconds: float, send: Callable[[str, Message], None]) -> None:
-        """`send` must be able to deliver messages to this replica itself as well as to peers."""
+    def __init__(self, io: Io, groups: Groups, retry_seconds: float, send: Send) -> None:
         self._io = io
         self._groups = groups
         self._retry_seconds = retry_seconds
@@ -41,7 +43,7 @@ class CommandSender:
         self.last_number = 0
 
     def send_command(
-        self, group: str, f: str, value: Mapping[str, Any], on_result: OnResult, seconds: float | None = None
+        self, group: str, f: str, value: CommandArguments, on_result: OnResult, seconds: float | None = None
     ) -> int:
         """Send a command to a group, with an optional timeout in `seconds`. Returns an id that can be passed to `cancel`."""
         self.last_number += 1

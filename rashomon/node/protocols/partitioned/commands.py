@@ -7,12 +7,12 @@ This is only an optimization: the result of a logged command is determined when 
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from rashomon.node.protocol import Io, Message, Outcome
 from rashomon.node.protocols.group import Group
+from rashomon.node.protocols.partitioned.command_sender import Send
 from rashomon.node.protocols.partitioned.group_state import Result
 
 REJECTED_IN_LOG = frozenset({"run", "begin"})
@@ -28,7 +28,7 @@ class Command:
 
 
 class Commands:
-    def __init__(self, io: Io, group: Group, lock_seconds: float, send: Callable[[str, Message], None]) -> None:
+    def __init__(self, io: Io, group: Group, lock_seconds: float, send: Send) -> None:
         self._io = io
         self._group = group
         self._lock_seconds = lock_seconds

@@ -13,6 +13,7 @@ therefore cannot deadlock.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass, field
 from typing import Any
 
 from rashomon.node.protocol import Outcome
@@ -124,21 +125,15 @@ class TransactionCoordinator:
         self.is_stuck = outcome.type != "ok"
 
 
+@dataclass
 class TransactionCoordinators:
     """Keeps a coordinator running for each unfinished transaction of a home group, while this replica leads that group."""
 
-    def __init__(
-        self,
-        home: Group,
-        command_sender: CommandSender,
-        vote_seconds: float,
-        coordinator_class: type[TransactionCoordinator] = TransactionCoordinator,
-    ) -> None:
-        self.home = home
-        self.sender = command_sender
-        self.vote_seconds = vote_seconds
-        self.coordinator_class = coordinator_class
-        self.coordinators: dict[str, TransactionCoordinator] = {}
+    home: Group
+    sender: CommandSender
+    vote_seconds: float
+    coordinator_class: type[TransactionCoordinator] = TransactionCoordinator
+    coordinators: dict[str, TransactionCoordinator] = field(default_factory=dict)
 
     def update(self) -> None:
         begun = self.home.state.begun if self.home.is_leader else {}
@@ -153,15 +148,15 @@ class TransactionCoordinators:
                 )
 
 
+@dataclass
 class RangeMover:
     """Moves a range of keys from one group to another. Runs on the leader of the `map` group."""
 
-    def __init__(self, map: Group, command_sender: CommandSender) -> None:
-        self.map = map
-        self.sender = command_sender
-        self.number = 0
-        """The number of the range move in progress, or 0 if there is none."""
-        self.pending_command = 0
+    map: Group
+    sender: CommandSender
+    number: int = 0
+    """The number of the range move in progress, or 0 if there is none."""
+    pending_command: int = 0
 
     def update(self) -> None:
         move = self.map.state.move if self.map.is_leader else None

@@ -45,6 +45,9 @@ _FINALITY = {"moved": 0, "fail": 1, "ok": 2, "info": 3}
 TRANSACTION = "transaction"
 """The name of the state machine operation that executes the steps of a transaction."""
 
+Fields = dict[str, Any]
+"""A part of the replicated state, as a JSON object."""
+
 
 class GroupState(Machine):
     name = "group of partitioned data"
@@ -96,9 +99,9 @@ class GroupState(Machine):
         """The shares (hash slots) of the key space that this group owns."""
         self.clients: dict[str, list[Any]] = dict(state.get("clients", {}))
         """The sequence number and the outcome of each client's last request."""
-        self.locked: dict[str, dict[str, Any]] = dict(state.get("locked", {}))
+        self.locked: dict[str, Fields] = dict(state.get("locked", {}))
         """The transactions that this group has voted yes on, each with its locks, its result and its pending effect."""
-        self.begun: dict[str, dict[str, Any]] = dict(state.get("begun", {}))
+        self.begun: dict[str, Fields] = dict(state.get("begun", {}))
         """The transactions that this group coordinates. Each is kept until all participants have acknowledged the
         decision.
         """
@@ -106,7 +109,7 @@ class GroupState(Machine):
         """The shares (hash slots) that will move to another group once their locks are released. New transactions on
         them wait.
         """
-        self.given: dict[str, Any] = state.get("given", {"number": 0})
+        self.given: Fields = state.get("given", {"number": 0})
         """The last range of keys that this group gave to another group, kept in case its data must be sent again."""
         self.taken: int = state.get("taken", 0)
         """The number of the last range move that transferred keys to this group."""
@@ -226,7 +229,7 @@ class GroupState(Machine):
         locks = self._locks(client, sequence, steps)
         return ["yes", locks["result"]], [["lock", transaction, locks]]
 
-    def _locks(self, client: str, sequence: int, steps: Sequence[Step]) -> dict[str, Any]:
+    def _locks(self, client: str, sequence: int, steps: Sequence[Step]) -> Fields:
         keys, writes = _keys(steps)
         result, effect = self._execute(steps)
         return {"keys": sorted(keys), "writes": sorted(writes), "result": result, "effect": effect}
@@ -269,7 +272,7 @@ class GroupState(Machine):
         if known is None or _FINALITY[outcome[0]] > _FINALITY[known[0]]:
             self.clients[client] = [sequence, outcome]
 
-    def _apply_begin(self, transaction: str, begun: dict[str, Any]) -> None:
+    def _apply_begin(self, transaction: str, begun: Fields) -> None:
         self.begun[transaction] = begun
 
     def _apply_decide(self, transaction: str, decision: list[Any]) -> None:
@@ -278,7 +281,7 @@ class GroupState(Machine):
     def _apply_forget(self, transaction: str) -> None:
         del self.begun[transaction]
 
-    def _apply_lock(self, transaction: str, locks: dict[str, Any]) -> None:
+    def _apply_lock(self, transaction: str, locks: Fields) -> None:
         self.locked[transaction] = locks
 
     def _apply_unlock(self, transaction: str) -> None:
@@ -287,7 +290,7 @@ class GroupState(Machine):
     def _apply_leave(self, shares: list[int]) -> None:
         self.leaving = shares
 
-    def _apply_give(self, given: dict[str, Any]) -> None:
+    def _apply_give(self, given: Fields) -> None:
         self.given, self.leaving = given, []
         self.shares = [share for share in self.shares if share not in given["shares"]]
         rest = {key: value for key, value in self.data.snapshot().items() if key not in given["values"]}

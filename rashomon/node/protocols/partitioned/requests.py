@@ -4,11 +4,11 @@ result.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from rashomon.node.protocol import Io, Message, Outcome, Request
-from rashomon.node.protocols.partitioned.command_sender import CommandSender
+from rashomon.node.protocols.partitioned.command_sender import CommandSender, Send
 from rashomon.node.protocols.partitioned.group_state import Result
 from rashomon.node.protocols.partitioned.placement import COORDINATOR, MAP, Groups, share_of
 
@@ -35,9 +35,8 @@ class ClientRequests:
         command_sender: CommandSender,
         groups: Groups,
         answer_seconds: float,
-        send: Callable[[str, Message], None],
+        send: Send,
     ) -> None:
-        """`send` must be able to deliver messages to this replica itself as well as to peers."""
         self._io = io
         self._sender = command_sender
         self._order = [group for group in groups if group != MAP]

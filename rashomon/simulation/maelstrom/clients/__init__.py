@@ -7,16 +7,16 @@ from rashomon.node.registry import Registry
 CLIENTS = Registry(
     "Maelstrom workload",
     {
-        "broadcast": "rashomon.simulation.maelstrom.clients.sets:BroadcastClient",
-        "echo": "rashomon.simulation.maelstrom.clients.echo:EchoClient",
-        "g-counter": "rashomon.simulation.maelstrom.clients.counters:CounterClient",
-        "g-set": "rashomon.simulation.maelstrom.clients.sets:GrowOnlySetClient",
+        "broadcast": "rashomon.simulation.maelstrom.clients.simple:BroadcastClient",
+        "echo": "rashomon.simulation.maelstrom.clients.simple:EchoClient",
+        "g-counter": "rashomon.simulation.maelstrom.clients.simple:CounterClient",
+        "g-set": "rashomon.simulation.maelstrom.clients.simple:GrowOnlySetClient",
         "kafka": "rashomon.simulation.maelstrom.clients.kafka:KafkaClient",
         "lin-kv": "rashomon.simulation.maelstrom.clients.key_value:KeyValueClient",
-        "pn-counter": "rashomon.simulation.maelstrom.clients.counters:CounterClient",
+        "pn-counter": "rashomon.simulation.maelstrom.clients.simple:CounterClient",
         "txn-list-append": "rashomon.simulation.maelstrom.clients.transactions:ListAppendClient",
         "txn-rw-register": "rashomon.simulation.maelstrom.clients.transactions:TransactionClient",
-        "unique-ids": "rashomon.simulation.maelstrom.clients.unique_ids:UniqueIdsClient",
+        "unique-ids": "rashomon.simulation.maelstrom.clients.simple:UniqueIdsClient",
     },
 )
 """Maps the name of each workload that a Maelstrom node can run to its `MaelstromClient` class."""

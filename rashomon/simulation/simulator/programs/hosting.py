@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -12,7 +11,7 @@ from rashomon.harness.clusters.guard import start_guard
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.spec.run import RunSpec
-from rashomon.simulation.node_processes.process import Launch, NodeProcess, VirtualTimeUnavailable
+from rashomon.simulation.node_processes.process import Launch, NodeProcess, Variables, VirtualTimeUnavailable
 from rashomon.simulation.node_processes.real_time import RealTimeProcess
 from rashomon.simulation.simulator.event_loop import MILLISECOND, EventLoop
 from rashomon.simulation.simulator.programs.paced_loop import PacedLoop
@@ -32,7 +31,7 @@ class Hosting(ABC):
     loop: EventLoop
     directory: Path
     """A private directory for the nodes' working directories. It is removed after the run."""
-    environment: Mapping[str, str]
+    environment: Variables
 
     @abstractmethod
     def start(self, node: str, launch: Launch) -> NodeProcess:

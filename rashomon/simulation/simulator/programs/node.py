@@ -191,8 +191,7 @@ class Node:
 
     def add_step(self, step_kind: str, **more: object) -> None:
         """Add a step to the trace, if the run is traced."""
-        if self._world.trace is not None:
-            self._world.trace.add(self._world.time_ns, step_kind, self.name, **more)
+        self._world.add_step(step_kind, self.name, **more)
 
     # ---- input
 

@@ -20,7 +20,7 @@ from rashomon.simulation.simulator.programs.cluster import ProgramCluster
 from rashomon.simulation.simulator.programs.hosting import open_hosting
 from rashomon.simulation.simulator.programs.node import Node
 from rashomon.simulation.simulator.programs.planned_run import PlanExecutor, PlannedPhases
-from rashomon.simulation.simulator.simulation import RunControls, Simulation, SimulationResult
+from rashomon.simulation.simulator.simulation import Logs, RunControls, Simulation, SimulationResult
 
 _WATCH_NS = 100 * MILLISECOND
 _EXIT_SECONDS = 1.0
@@ -169,7 +169,7 @@ class _ProgramSimulation(Simulation):
     def crash_signature(self) -> str:
         return next((error_signature(node.log.tail) for node in self.cluster.nodes.values() if node.deaths), "")
 
-    def logs(self) -> dict[str, list[str]]:
+    def logs(self) -> Logs:
         return {name: list(node.log.lines()) for name, node in self.cluster.nodes.items()}
 
     def replica_counts(self) -> Counter[str]:

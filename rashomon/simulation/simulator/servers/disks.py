@@ -24,7 +24,7 @@ from rashomon.simulation.simulator.servers.file_model import UNSEEN, File, FileC
 from rashomon.simulation.simulator.world import BaseWorld
 from rashomon.simulation.virtual_time.descriptors import DescriptorCopy
 from rashomon.simulation.virtual_time.file_view import InodeTable
-from rashomon.simulation.virtual_time.host import CallFailed
+from rashomon.simulation.virtual_time.host import ByteRange, CallFailed
 from rashomon.simulation.virtual_time.server.process import ServerProcess
 
 _SLOW_STEP_NS = 50 * MILLISECOND
@@ -120,7 +120,7 @@ class ServerDisk:
         change.ended_at, self._changed_seconds[model] = self._step(), self._loop.now / SECOND
         model.add(change)
 
-    def sync(self, file: DescriptorCopy | None, byte_range: tuple[int, int] | None) -> Generator[int, None, None]:
+    def sync(self, file: DescriptorCopy | None, byte_range: ByteRange) -> Generator[int, None, None]:
         began_at, began_ns = self._step(), self._loop.now
         models = list(self._models.values()) if file is None else list(filter(None, [self._model(file)]))
         if file is not None and self._world.begun:

@@ -13,6 +13,7 @@ from rashomon.faults.partial_writes import PartialWrites
 from rashomon.harness.clusters.disks.survey import Loss, LostFile
 from rashomon.harness.clusters.power import leave_part
 from rashomon.harness.file_content import copy_content, have_same_content
+from rashomon.simulation.virtual_time.host import ByteRange
 
 UNSEEN = "changed in a way that system calls do not show"
 
@@ -66,7 +67,7 @@ class File:
         if not self.unknown:
             self.pending.append(change)
 
-    def sync(self, began_at: int, byte_range: tuple[int, int] | None = None, checked_at: int = 0) -> None:
+    def sync(self, began_at: int, byte_range: ByteRange = None, checked_at: int = 0) -> None:
         """Mark as durable the changes that had completed before a sync began at `began_at`. With `byte_range`, only
         writes to that range and changes of the file's size are marked. A sync guarantees nothing about later changes.
 

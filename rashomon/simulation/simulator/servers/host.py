@@ -20,6 +20,7 @@ from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.place import Place, Programs
 from rashomon.harness.systems.system import System
 from rashomon.secrets.redact import redact, redact_file, redact_known
+from rashomon.simulation.node_processes.process import Variables
 from rashomon.simulation.simulator.programs.node_log import NodeLog
 from rashomon.simulation.simulator.servers.clocks import ServerClocks
 from rashomon.simulation.simulator.servers.disks import ServerDisk, ServerDisks
@@ -46,7 +47,7 @@ class ServerReplica:
         self.last_output_ns: int | None = None
         self.programs: dict[MachineProgram, str] = {}
         """The running programs, with their names."""
-        self.variables: Mapping[str, str] = {}
+        self.variables: Variables = {}
         self.exit_code: int | None = None
         self.is_prepared = False
         self.is_preparing = False
@@ -98,7 +99,7 @@ class ServerHost(Host):
         replica.exit_code, replica.variables = None, _variables(programs)
         replica.log.start_incarnation(replica.incarnation)
         self._wake(replica)
-        self._add_step(replica, "start", incarnation=replica.incarnation)
+        self._world.add_step("start", replica.machine.name, incarnation=replica.incarnation)
         replica.is_preparing = bool(programs.prepare) and not replica.is_prepared
         if replica.is_preparing:
             _empty(place.folder)  # a kill during an earlier `prepare` may have left partial files
@@ -153,10 +154,10 @@ class ServerHost(Host):
         if replica.is_stopping and replica.programs:
             return
         if replica.is_stopping:
-            self._add_step(replica, "kill", incarnation=replica.incarnation)
+            self._world.add_step("kill", replica.machine.name, incarnation=replica.incarnation)
         else:
             why = f"exit code {exit_code}; last output: {last_output_of(replica.log.tail, _QUOTED_LINES)}"
-            self._add_step(replica, "die", incarnation=replica.incarnation, why=why)
+            self._world.add_step("die", replica.machine.name, incarnation=replica.incarnation, why=why)
         self._end(replica, exit_code)
 
     def _end(self, replica: ServerReplica, exit_code: int | None) -> None:
@@ -170,10 +171,6 @@ class ServerHost(Host):
         replica.state, replica.woken_ns = "up", self._world.loop.now
         replica.wakings += 1
 
-    def _add_step(self, replica: ServerReplica, kind: str, **more: object) -> None:
-        if self._world.trace is not None:
-            self._world.trace.add(self._world.time_ns, kind, replica.machine.name, **more)
-
     # ---- faults
 
     def state(self, replica: str) -> ReplicaState:
@@ -184,7 +181,7 @@ class ServerHost(Host):
 
     def kill(self, replica: str) -> None:
         if (victim := self.replicas[replica]).state != "down":
-            self._add_step(victim, "kill", incarnation=victim.incarnation)
+            self._world.add_step("kill", victim.machine.name, incarnation=victim.incarnation)
             self._disks.by_replica[replica].note_mappings(victim.processes())
             self._end(victim, -signal.SIGKILL)
 
@@ -202,14 +199,14 @@ class ServerHost(Host):
         target.state = "paused"
         for process in target.processes():
             process.pause()
-        self._add_step(target, "pause")
+        self._world.add_step("pause", target.machine.name)
 
     def resume(self, replica: str) -> None:
         target = self.replicas[replica]
         self._wake(target)
         for process in target.processes():
             process.resume()
-        self._add_step(target, "resume")
+        self._world.add_step("resume", target.machine.name)
         target.machine.wake()
 
     @property
@@ -231,7 +228,7 @@ class ServerHost(Host):
         target.machine.make_private_files()
         target.is_prepared = False
         self._disks.after_erasing(replica)
-        self._add_step(target, "wipe")
+        self._world.add_step("wipe", target.machine.name)
         return WipeResult(before, size_of_files(directory))
 
     # ---- scripts
@@ -239,7 +236,7 @@ class ServerHost(Host):
     def start_script(self, name: str, place: Place, programs: Programs) -> ScriptProcess:
         return _ServerScript(self._site.machines[place.replica], programs)
 
-    def execute(self, place: Place, command: Sequence[str], variables: Mapping[str, str], seconds: float) -> str:
+    def execute(self, place: Place, command: Sequence[str], variables: Variables, seconds: float) -> str:
         with closing(
             self.start_script("assemble", place, Programs({"": command}, variables, self._site.root))
         ) as script:
@@ -251,7 +248,7 @@ class ServerHost(Host):
     def command_lines(self, replica: str) -> list[str]:
         return [redact(process.command_line) for process in self.replicas[replica].processes()]
 
-    def environment_of(self, replica: str) -> Mapping[str, str]:
+    def environment_of(self, replica: str) -> Variables:
         return {} if self.state(replica) == "down" else self.replicas[replica].variables
 
     def exit_code(self, replica: str) -> int | None:
@@ -295,7 +292,7 @@ class _ServerScript(ScriptProcess):
         self._machine.kill(self._program)
 
 
-def _variables(programs: Programs) -> Mapping[str, str]:
+def _variables(programs: Programs) -> Variables:
     return {**dict.fromkeys(("USER", "LOGNAME"), programs.user or "root"), **programs.environment}
 
 

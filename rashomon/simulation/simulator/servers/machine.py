@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,7 +11,7 @@ from pathlib import Path
 from rashomon.faults.cluster import BLOCKING_MODES
 from rashomon.faults.schedule import subseed
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.simulation.node_processes.process import Launch, OnOutput, VirtualTimeUnavailable
+from rashomon.simulation.node_processes.process import Launch, OnOutput, Variables, VirtualTimeUnavailable
 from rashomon.simulation.simulator.servers import environment
 from rashomon.simulation.simulator.servers.stack import NetworkStack
 from rashomon.simulation.simulator.servers.tcp import TcpSocket
@@ -120,7 +120,7 @@ class ServerMachine:
     def start(
         self,
         command: Sequence[str],
-        variables: Mapping[str, str],
+        variables: Variables,
         on_output: OnOutput,
         on_exit: Callable[[MachineProgram], None] = lambda program: None,
         *,

@@ -34,7 +34,7 @@ from rashomon.simulation.simulator.servers.machine import Site
 from rashomon.simulation.simulator.servers.startup import describe_start
 from rashomon.simulation.simulator.servers.statuses import polled
 from rashomon.simulation.simulator.servers.tcp import TcpSocket
-from rashomon.simulation.simulator.simulation import RunControls, Simulation, SimulationResult
+from rashomon.simulation.simulator.simulation import Logs, RunControls, Simulation, SimulationResult
 from rashomon.simulation.virtual_time.affinity import on_one_cpu
 from rashomon.simulation.virtual_time.audit import Audit
 from rashomon.simulation.virtual_time.support import unavailable_reason
@@ -199,7 +199,7 @@ class _ServerSimulation(Simulation):
         )
         return next((error_signature(self.cluster.all_deaths(name)[0].reason) for name in crashed), "")
 
-    def logs(self) -> dict[str, list[str]]:
+    def logs(self) -> Logs:
         return {name: list(map(redact, replica.log.lines())) for name, replica in self._host.replicas.items()}
 
     def replica_counts(self) -> Counter[str]:

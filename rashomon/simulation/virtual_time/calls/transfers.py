@@ -14,7 +14,7 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 
 from rashomon.harness import linux
-from rashomon.harness.linux import POLLERR, POLLHUP, POLLIN, POLLOUT, int32
+from rashomon.harness.linux import POLLERR, POLLHUP, POLLIN, POLLOUT
 from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.node_processes.process import OnOutput, VirtualTimeUnavailable
 from rashomon.simulation.virtual_time.calls.call import (
@@ -144,13 +144,11 @@ def read_when_ready(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
     return -errno.EAGAIN if end is WaitEnd.TIMED_OUT else None
 
 
-def is_readable(call: SystemCall) -> bool:
-    """Return whether a read from the call's descriptor would return without waiting."""
-    return call.process.descriptors.watch({call.int_argument(0): READABLE}).ready()
-
-
-def receive_from(call: SystemCall, sender: Callable[[], bytes]) -> int:
-    """Execute a read that does not wait, and report the socket address that `sender` then returns as its origin."""
+def receive_datagram(call: SystemCall, file: DescriptorCopy, sender: Callable[[], bytes]) -> WaitingResult:
+    """Like `read_when_ready`, but report the socket address that `sender` returns after the read as the origin."""
+    result = yield from read_when_ready(call, file)
+    if result is not None or not call.process.descriptors.watch({call.int_argument(0): READABLE}).ready():
+        return result
     address, size_address = call.arguments[4:6] if call.number == Syscall.RECVFROM else (0, 0)
     if call.number == Syscall.RECVMSG:
         address, size_address = call.memory.unpack("Q", call.arguments[1])[0], call.arguments[1] + 8
@@ -323,11 +321,10 @@ def _use_socket_address(call: SystemCall) -> int:
 
 def _connect(call: SystemCall) -> int:
     """Allow only connections within the program. Any other peer lives in real time, and its responses would seem late."""
-    number, address, *_ = call.arguments
-    if call.memory.unpack("H", address)[0] != _AF_UNIX:
+    if call.memory.unpack("H", call.arguments[1])[0] != _AF_UNIX:
         raise VirtualTimeUnavailable(_USES_NETWORK)
     result = _use_socket_address(call)
-    if result == 0 and (file := call.process.descriptors.get(int32(number))):
+    if result == 0 and (file := call.descriptor(0)):
         with as_socket(file) as wrapper:
             peer_pid = struct.unpack("i8x", wrapper.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
         if peer_pid not in call.program.virtual_ids_by_pid:

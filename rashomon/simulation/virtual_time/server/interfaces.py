@@ -133,10 +133,7 @@ def _attributes(values_by_type: dict[int, bytes]) -> bytes:
 def receive(call: SystemCall) -> WaitingResult:
     file = call.descriptor(0)
     assert file is not None
-    result = yield from transfers.read_when_ready(call, file)
-    if result is not None or not transfers.is_readable(call):
-        return result
-    return transfers.receive_from(call, lambda: struct.pack("H2xII", AF_NETLINK, 0, 0))
+    return transfers.receive_datagram(call, file, lambda: struct.pack("H2xII", AF_NETLINK, 0, 0))
 
 
 # ---- ioctl

@@ -21,7 +21,7 @@ def _signalfd(call: SystemCall) -> int:
     (mask,) = call.memory.unpack("Q", mask_address)
     signal_files = call.process.signal_files
     if int32(number) != -1:
-        file = call.process.descriptors.get(int32(number))
+        file = call.descriptor(0)
         if file is None or file.identity not in signal_files:
             return -errno.EINVAL
         signal_files[file.identity].mask = mask

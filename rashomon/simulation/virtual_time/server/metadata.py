@@ -60,11 +60,11 @@ def note_change(call: SystemCall, file: DescriptorCopy) -> None:
 
 def _status_by_tracer(call: SystemCall) -> os.stat_result | None:
     """Execute the usual forms of newfstatat in the tracer, which saves a stop. Returns None for any other call."""
-    number, path_address, _, flags, *_ = call.arguments
+    _, path_address, _, flags, *_ = call.arguments
     if call.number != Syscall.NEWFSTATAT or not path_address or int32(flags) & ~(AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW):
         return None
     if not (path := call.memory.read_path(path_address)):
-        file = call.process.descriptors.get(int32(number))
+        file = call.descriptor(0)
         return os.fstat(file.descriptor) if file and flags & AT_EMPTY_PATH else None
     if not path.startswith(b"/") or path.startswith((b"/proc", b"/dev")):
         return None
@@ -185,8 +185,8 @@ def _link(call: SystemCall) -> int | None:
 
 def _list_directory(call: SystemCall) -> int | None:
     """Return the entries in the order of their names. The offset of the open directory identifies the rest of a listing."""
-    number, address, size, *_ = call.arguments
-    file, files = call.process.descriptors.get(int32(number)), call.host.files
+    _, address, size, *_ = call.arguments
+    file, files = call.descriptor(0), call.host.files
     if file is None or not stat.S_ISDIR(os.fstat(file.descriptor).st_mode):
         return None
     try:

@@ -338,11 +338,8 @@ def _receive(call: SystemCall, file: DescriptorCopy, sock: NetworkSocket) -> Wai
 
 
 def _receive_datagram(call: SystemCall, file: DescriptorCopy, sock: DatagramSocket) -> WaitingResult:
-    result = yield from transfers.read_when_ready(call, file)
-    if result is not None or not transfers.is_readable(call):
-        return result
     is_peeking = bool(transfers.flags_of(call) & socket.MSG_PEEK)
-    return transfers.receive_from(call, lambda: _pack_address(sock, sock.next_sender(is_peeking)))
+    return transfers.receive_datagram(call, file, lambda: _pack_address(sock, sock.next_sender(is_peeking)))
 
 
 def write(call: SystemCall, file: DescriptorCopy, sock: NetworkSocket) -> HandlerResult:

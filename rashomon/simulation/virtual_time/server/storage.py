@@ -23,7 +23,7 @@ from rashomon.simulation.virtual_time.calls.call import (
 )
 from rashomon.simulation.virtual_time.calls.waiting import WaitEnd, sleep_uninterrupted, wait_until
 from rashomon.simulation.virtual_time.descriptors import DescriptorCopy, OpenFileKind, opened_by_tracer
-from rashomon.simulation.virtual_time.host import HostDisk
+from rashomon.simulation.virtual_time.host import ByteRange, HostDisk
 from rashomon.simulation.virtual_time.server import interfaces, sockets, unix_sockets
 from rashomon.simulation.virtual_time.server.metadata import disk_of, note_change
 
@@ -97,7 +97,7 @@ def _await_sync(
     call: SystemCall,
     disk: HostDisk,
     file: DescriptorCopy | None,
-    byte_range: tuple[int, int] | None = None,
+    byte_range: ByteRange = None,
     result: int = 0,
 ) -> Generator[None, None, int]:
     for duration_ns in disk.sync(file, byte_range):

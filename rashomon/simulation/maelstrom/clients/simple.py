@@ -1,4 +1,4 @@
-"""The clients of the `broadcast` and `g-set` workloads."""
+"""The clients that send one request for each operation, and only extract a field from the response."""
 
 from __future__ import annotations
 
@@ -7,8 +7,31 @@ from typing import ClassVar
 
 from rashomon.node.machine import Operation
 from rashomon.simulation.maelstrom.clients.client import Body, Exchange, MaelstromClient
-from rashomon.simulation.maelstrom.clients.responses import as_list, call
+from rashomon.simulation.maelstrom.clients.responses import as_integer, as_list, call
 from rashomon.simulation.maelstrom.topology import neighbors
+
+
+class EchoClient(MaelstromClient):
+    """Sends `echo {echo}`, and expects `echo_ok {echo}`."""
+
+    def execute(self, operation: Operation) -> Exchange:
+        return call({"type": "echo", "echo": operation["value"]}, "echo")
+
+
+class UniqueIdsClient(MaelstromClient):
+    """Sends `generate`, and expects `generate_ok {id}`. An ID is any JSON value."""
+
+    def execute(self, operation: Operation) -> Exchange:
+        return call({"type": "generate"}, "id")
+
+
+class CounterClient(MaelstromClient):
+    """Sends `add {delta}` and `read`, which returns the sum as `value`."""
+
+    def execute(self, operation: Operation) -> Exchange:
+        if operation["f"] == "add":
+            return call({"type": "add", "delta": operation["value"]})
+        return call({"type": "read"}, "value", as_integer)
 
 
 class BroadcastClient(MaelstromClient):
