@@ -30,7 +30,7 @@ from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.checked_clients import mark_failed
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck
 from rashomon.harness.runs.run import _Run
-from rashomon.home.runs import read_run
+from rashomon.home.catalog import read_run
 from rashomon.pytest_plugin.watched_case import WatchedCase
 from tests.support import ROOT
 

@@ -3,11 +3,9 @@
     analysis.py        `Analysis`, the content of both files
     tested_system.py   the set-up of a system, and the limits of the method for it
     stored_setup.py    the description and the version that a run has stored
-    named_files.py     the files that a description names
     secrets.py         hides the secrets, and also what only may be one
     findings.py        chooses the run that shows a finding best, and reads its proof
     saved_runs.py      finds the run directories
-    stack_trace.py     the lines of a log around the error of a crash
     availability.py    how long writes and reads failed, and their latency
     isolation.py       the commits and anomalies at each level of an SQL cluster
     sentences.py       the opening paragraphs

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.analysis.saved_runs import find_run
-from rashomon.analysis.stack_trace import stack_trace
 from rashomon.analysis.stored_setup import StoredSetup
 from rashomon.harness.checkers import guarantees
 from rashomon.harness.checkers.result import ReplicaExit
@@ -30,7 +29,7 @@ from rashomon.harness.report.page import FindingMessages, finding_messages, read
 from rashomon.harness.report.pictures.finding import FindingView
 from rashomon.harness.report.run_directory import RunDirectory, read_run_directory
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.systems.death import quoted_error
+from rashomon.harness.systems.death import ANSI_COLOR, quoted_error
 from rashomon.harness.text import capitalize, counted, join_names, shorten
 
 _MAX_LISTED_FAULTS = 10
@@ -46,6 +45,12 @@ _DESIGN_BY_ANOMALY = {
     REPLICA_BEHIND: "If a replica may lack a write forever, the line `converges: false` in the description declares that.",
     NO_PROGRESS: "If an operator has to act after such a fault, the description's `recover` script can take that step.",
 }
+
+_MAX_LINES_BEFORE = 24
+_MAX_LINES_AFTER = 16
+_MAX_LINE_LENGTH = 400
+_COMPARED_LENGTH = 80
+_CONTINUATIONS = (" ", "\t", "Caused by")
 
 
 class RunExcerpt(NamedTuple):
@@ -256,3 +261,23 @@ def _describe_fault(fault: RecordedInjection) -> str:
     position = f", {fault.held.position}" if fault.held else ""
     end = f", which ends at {fault.healing_at / 1e9:.1f} s" if fault.healing_at is not None else ""
     return f"At {fault.began / 1e9:.1f} s, {action}{position}. This is {fault.title}{end}."
+
+
+def stack_trace(log: str, error: str) -> str:
+    """Return the last line of a log with `error`, and the trace around it. Empty if the log lacks that line.
+
+    Python prints the frames before the error, and most other languages after it.
+    """
+    lines = [line.rstrip() for line in ANSI_COLOR.sub("", log).splitlines() if line.strip()]
+    wanted = error[:_COMPARED_LENGTH].removesuffix("...")
+    position = next((index for index in reversed(range(len(lines))) if wanted in lines[index]), None)
+    if position is None or not wanted:
+        return ""
+    first = position
+    while first > 0 and (lines[first].startswith(_CONTINUATIONS) or lines[first - 1].startswith(_CONTINUATIONS)):
+        first -= 1
+    before = lines[first:position]
+    if len(before) > _MAX_LINES_BEFORE:
+        before = [before[0], "    ...", *before[2 - _MAX_LINES_BEFORE :]]
+    shown = [*before, *lines[position : position + _MAX_LINES_AFTER]]
+    return "\n".join(shorten(line, _MAX_LINE_LENGTH) for line in shown)

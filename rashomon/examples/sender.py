@@ -6,6 +6,7 @@ import secrets
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from dataclasses import dataclass
 from itertools import count, product
 from typing import Any, NamedTuple
 
@@ -13,7 +14,6 @@ from rashomon.examples.forms import LearnedOperation, StoreForms
 from rashomon.examples.kept_cluster import KeptCluster, keep
 from rashomon.examples.lines import Candidate, LabelledLines, request_of
 from rashomon.examples.progress import Progress
-from rashomon.examples.timings import Timings
 from rashomon.faults import timing
 from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link, Mode, all_links
 from rashomon.faults.parallel import in_parallel
@@ -37,6 +37,10 @@ _PORT_SECONDS = 0.5
 _LATE_PORT_SECONDS = 15.0
 _FIRST_VALUE = 4_711_001
 _READ_POLL_SECONDS = 0.05
+
+_MAX_LIMIT_SECONDS = 120.0
+_LIMIT_PER_START = 1.5
+"""A store's timeouts and start-up work also delay its first write, so that write indicates the time for later events."""
 
 
 class Attempt(NamedTuple):
@@ -356,3 +360,28 @@ class ExampleSender:
         assert self._system.http and self._system.socket_path
         options = HttpDescription.model_validate({"tls": self.is_tls, **http}).for_client()
         return ExternalClient(self._system.socket_path, options=options, run=self._run)
+
+
+@dataclass
+class Timings:
+    """All times in seconds count from the start of the cluster."""
+
+    began: float = 0.0
+    started_seconds: float = 0.0
+    """When all replicas were listening, and all steps had ended."""
+    first_write_seconds: float = 0.0
+    visibility_seconds: float = 0.0
+    """How long a write took to become visible, or 0 if the usual waits were enough."""
+
+    @property
+    def seconds(self) -> float:
+        return timing.monotonic() - self.began
+
+    def cluster_limit(self, usual_seconds: float) -> float:
+        """Return the limit for an event such as an election or a restart, given the limit for a fast store."""
+        start_seconds = max(self.started_seconds, self.first_write_seconds)
+        return max(usual_seconds, min(_LIMIT_PER_START * start_seconds, _MAX_LIMIT_SECONDS))
+
+    def visibility_limit(self, usual_seconds: float) -> float:
+        """Return the limit for a write to become visible, given the limit for a fast store."""
+        return max(usual_seconds, 2 * self.visibility_seconds)

@@ -12,14 +12,14 @@ The path of a flow:
 2. The packet forwarder sees all traffic between services. `harness/clusters/executables/exchanges.py` splits each TCP
    connection into messages and responses, and `harness/clusters/executables/statements.py` says what each message does.
    `harness/engine/traffic.py` assigns a message to a request if it was sent before the response, even by a worker.
-   Handshakes are left out, and so are the polls of the idle application (`harness/engine/polls.py`). `blind_spots.py`
+   Handshakes are left out, and so are the polls of the idle application (`harness/engine/polls.py`). `trials.py`
    reports what was left out.
 3. `examiner.py` runs the serial orders. They show the allowed states, the fields that are noise, and each action's
    usual messages.
 4. `hold_selection.py` decides which of these messages get a hold, and `fault_selection.py` which get a fault. Each
    module begins with its rules. `races.py` and `half_done.py` decide the order, and `finder.py` shares the time among
    flows.
-5. `trials.py` executes a schedule with `holds.py` or `faults.py`. It waits for the work that follows a response
+5. `trials.py` executes a schedule, with holds or with `faults.py`. It waits for the work that follows a response
    (`quiet_period.py`), unless `survey.py` has ruled such work out. Each trial is one operation in the history
    (`harness/history/flow_trials.py`). `steps.py` sends the requests, and `database/` reads the changed rows from a
    journal that triggers fill.

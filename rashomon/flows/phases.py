@@ -16,6 +16,7 @@ import msgspec
 
 from rashomon.faults.fault import RunContext
 from rashomon.flows.checkers.causes import MAX_CHANCE
+from rashomon.flows.checkers.refusals import describe_response
 from rashomon.flows.checkers.serial import SerialModel
 from rashomon.flows.examiner import FlowExaminer
 from rashomon.flows.faults import RequestInterrupter
@@ -24,12 +25,13 @@ from rashomon.flows.half_done import HalfDoneFinder
 from rashomon.flows.har.reader import recording_of
 from rashomon.flows.progress import FlowProgress
 from rashomon.flows.races import RaceFinder
-from rashomon.flows.readiness import wait_until_ready
-from rashomon.flows.steps import StepSender
+from rashomon.flows.steps import StepFailed, StepRejected, StepSender, WrittenSteps
 from rashomon.flows.survey import rules_out_late_work
 from rashomon.flows.trials import OutOfTime, TrialContext, TrialRecipe, TrialRunner, TrialsStopped
 from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.clusters.waiting import WaitNotices
+from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.engine.step_injector import StepInjector
 from rashomon.harness.engine.traffic import RequestTraffic
@@ -38,13 +40,20 @@ from rashomon.harness.history.flow_trials import (
     FlowEnd,
     FlowPlan,
     PairProgress,
+    PlannedRequest,
     RefusalPattern,
     Schedule,
     flow_event,
 )
+from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.flows import Flow
+from rashomon.harness.text import join_names
+
+_RETRY_SECONDS = 0.5
+_SETTLING_SECONDS = 2.0
+"""The time for the workers to connect too, and to finish the jobs of the attempts, which would pass for polls."""
 
 
 class FlowPhases(Phases):
@@ -212,3 +221,44 @@ def _plan(name: str, http: HttpDescription, options: FlowsOptions, sender: StepS
     until = {observer: step.until for observer, step in flow.observe.items() if step.until}
     databases = tuple(sender.databases.services_of(flow))
     return msgspec.structs.replace(plan, pairs=pairs, methods=methods, until=until, databases=databases)
+
+
+def wait_until_ready(sender: StepSender, traffic: RequestTraffic, plan: FlowPlan, deadline: float) -> str:
+    """Repeat the beginning of a flow for up to `ready_seconds`. Returns why it still fails, or an empty string.
+
+    The polls are learned again after a wait. `deadline` is the end of the run, as a time of `time.monotonic`.
+    """
+    began = time.monotonic()
+    deadline = min(deadline - 2 * _RETRY_SECONDS, began + sender.cluster.ready_seconds)
+    notices = WaitNotices()
+    has_waited = False
+    while problem := _attempt(sender, traffic, plan):
+        if time.monotonic() >= deadline:
+            return (
+                f"{problem}; this lasted for {time.monotonic() - began:.0f} s: if a service needs longer to start, "
+                "give it a health check, or raise `ready_seconds`"
+            )
+        notices.report(lambda: problem)
+        traffic.sleep(_RETRY_SECONDS)
+        has_waited = True
+    if has_waited:
+        traffic.sleep(_SETTLING_SECONDS)
+        traffic.learn_background()
+    return ""
+
+
+def _attempt(sender: StepSender, traffic: RequestTraffic, plan: FlowPlan) -> str:
+    """Run `setup` and an action. Describe a failure that a starting service could explain."""
+    steps = WrittenSteps(sender, sender.http.flows[plan.flow])
+    traffic.watch.take_refusals()
+    try:
+        steps.set_up()
+        response = steps.act(PlannedRequest(plan.actions[0], sender.first_replica))
+        if response.status is None or response.status >= 500:  # the action may also need another one before it
+            raise StepRejected(f"{plan.actions[0]} got {describe_response(response.status, response.body)}")
+    except StepFailed as error:
+        if services := {name_of(ends_of(traffic.services, link)[1]) for link in traffic.watch.take_refusals()}:
+            return f"{error}; {join_names(sorted(services))} refused connections"
+        if not isinstance(error, StepRejected):  # otherwise the first trial reports it
+            return str(error)
+    return ""

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
-from collections.abc import Callable, Collection, Mapping
-from concurrent.futures import Executor, wait
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Executor, Future, wait
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -14,29 +16,32 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from rashomon.faults.cluster import Link
-from rashomon.flows.blind_spots import BlindSpots
+from rashomon.faults.cluster import CLIENT, Link
 from rashomon.flows.checkers.causes import are_related
 from rashomon.flows.checkers.jobs import job_states
 from rashomon.flows.checkers.serial import Deviation, SerialModel
 from rashomon.flows.faults import RequestInterrupter
 from rashomon.flows.flow_statements import StatementAbbreviator
-from rashomon.flows.holds import hold_request
 from rashomon.flows.quiet_period import QuietPeriod
 from rashomon.flows.steps import StepFailed, StepSender, TrialSteps, WrittenSteps
+from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.exchanges import ends_of
+from rashomon.harness.engine.polls import MessageKind
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.engine.traffic import RequestTraffic
+from rashomon.harness.engine.traffic import POLL_SECONDS, RequestTraffic
 from rashomon.harness.history.flow_trials import (
     TRIAL,
     ActionResponse,
+    FlowEnd,
     FlowTrial,
     HoldPoint,
+    Overlap,
     PlannedRequest,
     Schedule,
     TrialResult,
     as_json,
 )
+from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.http.flows import Flow
 from rashomon.harness.text import join_names, shorten
 from rashomon.harness.workloads.outcome_counts import OutcomeCounts
@@ -54,6 +59,21 @@ _NEW_JOB_SECONDS = 3.0
 _MAX_JOB_QUIET_SECONDS = 10.0
 _REPEATED_DAMAGE_SECONDS = 3.0
 """How long a state is observed if the same fault has already damaged its fields for all of `recovery_seconds`."""
+
+_BLOCKED_SECONDS = 0.15
+"""A request counts as blocked if it has waited this long for the response to a message, or has kept retrying."""
+_SILENT_SECONDS = 0.5
+"""The limit for a request that is merely silent, which may also be due to a busy machine."""
+_MAX_HOLD_SECONDS = 2.0
+_MIN_QUIET_SECONDS = 0.1
+_EXTRA_MESSAGES = 3
+
+_MAX_COINCIDENCE = 0.002
+_MIN_REQUESTS = 2
+_WITHOUT_TLS = (
+    "To name them, switch TLS off for the test: start PostgreSQL with `-c ssl=off`, MySQL with `--tls-version=`, or MariaDB "
+    "with `--skip-ssl`, or use the client's option, such as `sslmode=disable` or `ssl_disabled=True`"
+)
 
 
 class TrialsStopped(Exception):
@@ -364,3 +384,161 @@ class TrialRunner:
             return False  # a fault that is repeated may become a proof, which needs one full wait
         lasting = filter(None, map(self._damage, self.unrecovered.values()))
         return any(are_related(self.model, damage, known) for known in lasting)
+
+
+def hold_request(
+    traffic: RequestTraffic,
+    point: HoldPoint,
+    starts: Sequence[Callable[[], Future[ActionResponse]]],
+    usual: FlowTrial,
+    quiet_seconds: float,
+    result: TrialResult,
+) -> None:
+    """Hold the first request at `point`, and fill in `result`. A hold is short, and does not count if it acted as a fault.
+
+    Each of `starts` starts a request. `usual` is a serial trial that begins with the last of them.
+    """
+    traffic.restart(point)
+    first = starts[0]()
+    before = [exchange for exchange in traffic.wait_until_held(first.done) if exchange.link.source != CLIENT]
+    others = [start() for start in starts[1:]]
+    if not before:
+        result.overlap = "missed"
+        result.responses = [future.result() for future in (first, *others)]
+        result.messages = traffic.messages(traffic.wait_for_silence(quiet_seconds), repeat(0), result.responses)
+        return
+    seconds = max(_MAX_HOLD_SECONDS, 3 * _request_seconds(usual) * len(others), 2 * quiet_seconds)
+    deadline = min([traffic.now() + round(seconds * 1e9), *_expiries(traffic, before, share=0.5)])
+    result.overlap = _wait_for_other(traffic, others[0], len(before), usual, deadline) if others else "ran"
+    if result.overlap == "ran":
+        seconds = quiet_seconds if others else max(quiet_seconds, _MIN_QUIET_SECONDS)
+        traffic.wait_for_silence(seconds, deadline, skipped=range(len(before)))
+    during = traffic.seen()
+    has_given_up = first.done() and not before[-1].statement.is_one_way
+    result.released = traffic.now()
+    traffic.watch.release("deliver")
+    result.responses = [future.result() for future in (first, *others)]
+    seen = traffic.wait_for_silence(quiet_seconds, skipped=range(len(before), len(during)))
+    if has_given_up or any(exchange.is_abandoned for exchange in seen if exchange.is_held):
+        result.overlap = "abandoned"
+    elif any(expiry < result.responses[0].ended for expiry in _expiries(traffic, during)):
+        result.overlap = "lease expired"
+    requests = [0] * len(before) + [1] * (len(during) - len(before))
+    for exchange in seen[len(during) :]:
+        # After the release, only the connection tells two unfinished requests apart.
+        is_from_other = result.overlap != "ran" and exchange.connection != before[-1].connection
+        requests.append(1 if is_from_other else 0)
+    result.messages = traffic.messages(seen, requests, result.responses)
+
+
+def _wait_for_other(
+    traffic: RequestTraffic, other: Future[ActionResponse], start: int, usual: FlowTrial, deadline: int
+) -> Overlap:
+    """Wait until a request ends or blocks. Its messages begin at the index `start`."""
+    progress = 0
+    progressed = traffic.now()
+    while not other.done():
+        sent = traffic.foreground(traffic.seen()[start:])
+        now = traffic.now()
+        is_retrying = len(sent) > len(usual.messages_of(0)) + _EXTRA_MESSAGES
+        if len(sent) != progress and not is_retrying:
+            progress = len(sent)
+            progressed = now
+        is_waiting = is_retrying or (bool(sent) and not sent[-1].has_response and not sent[-1].statement.is_one_way)
+        seconds = (_BLOCKED_SECONDS if is_waiting else _SILENT_SECONDS) + 2 * _request_seconds(usual)
+        if now > min(deadline, progressed + seconds * 1e9):
+            return "blocked" if sent else "never started"
+        wait([other], POLL_SECONDS)
+    return "ran"
+
+
+def _request_seconds(trial: FlowTrial) -> float:
+    return (trial.result.responses[0].ended - trial.result.responses[0].began) / 1e9
+
+
+def _expiries(traffic: RequestTraffic, seen: Sequence[SeenExchange], share: float = 1.0) -> list[int]:
+    """Return the times at which this share of each lease is over."""
+    leases = ((exchange, exchange.statement.lease_seconds) for exchange in seen if not exchange.is_held)
+    return [traffic.time_of(exchange) + round(seconds * share * 1e9) for exchange, seconds in leases if seconds]
+
+
+class _WatchedRequest(NamedTuple):
+    """What the services that handled a request sent before its response."""
+
+    seconds: float
+    polls: Counter[MessageKind]
+    listed: set[MessageKind]
+    """The messages that were not ignored."""
+
+    def has_message_from(self, sender: str) -> bool:
+        return any(link.source == sender for link, _ in self.listed)
+
+
+class BlindSpots:
+    """Collects the notes of one flow, and finds out whether an action's own messages were ignored as polls."""
+
+    def __init__(self, traffic: RequestTraffic) -> None:
+        self._traffic = traffic
+        self._watched_by_request = defaultdict[PlannedRequest, list[_WatchedRequest]](list)
+
+    def add_request(self, request: PlannedRequest, response: ActionResponse, seen: Sequence[SeenExchange]) -> None:
+        """Count the polls during a request that has just run alone on fresh data. `seen` has its other messages."""
+        traffic = self._traffic
+        if not traffic.background:
+            return
+        listed = {(sent.link, sent.statement.shape) for sent in seen if traffic.time_of(sent) <= response.ended}
+        called = {request.replica, *(link.target for link, _ in listed)}
+        polls = Counter(
+            (poll.link, poll.statement.shape)
+            for poll in traffic.watch.polls()
+            if poll.link.source in called and poll.statement.tables and traffic.time_of(poll) <= response.ended
+        )
+        seconds = (response.ended - traffic.began) / 1e9
+        self._watched_by_request[request].append(_WatchedRequest(seconds, polls, listed))
+
+    def added_to(self, end: FlowEnd) -> FlowEnd:
+        """Add the notes to the end of the flow, and a problem if all messages of an action were ignored."""
+        problem = end.problem
+        notes = [*end.notes, *self._general_notes()]
+        for request, watched in self._watched_by_request.items():
+            own = [kind for kind in self._traffic.background if self._is_sent_by(kind, watched)]
+            if not own:
+                continue
+            reason = (
+                f"ignored as polls, because the idle application sends the same ({self._describe(own)}): "
+                "switch that polling off for the test, or give it its own connection"
+            )
+            if not problem and any(not sent.has_message_from(link.source) for link, _ in own for sent in watched):
+                problem = f"all messages of {request.action} were {reason}"
+            else:
+                notes.append(f"some messages of {request.action} were {reason}")
+        return replace(end, problem=problem, notes=list(dict.fromkeys(notes)))
+
+    def _is_sent_by(self, kind: MessageKind, watched: Sequence[_WatchedRequest]) -> bool:
+        """Return whether a poll came with every request, and too often to be a coincidence (by Markov's inequality)."""
+        watched = [request for request in watched if kind not in request.listed]
+        if len(watched) < _MIN_REQUESTS or not all(request.polls[kind] for request in watched):
+            return False
+        per_second = self._traffic.background[kind].per_second
+        chances = (min(1.0, per_second * request.seconds / request.polls[kind]) for request in watched)
+        return math.prod(chances) < _MAX_COINCIDENCE
+
+    def _general_notes(self) -> Iterator[str]:
+        traffic = self._traffic
+        if traffic.background:
+            yield f"ignored as polls, because the idle application repeats them: {self._describe(traffic.background)}"
+        polls = (message.last for message in traffic.background.values())
+        if links := traffic.encrypted_links | {poll.link for poll in polls if poll.statement.is_encrypted}:
+            routes = join_names(sorted(set(map(self._route, links))))
+            yield f"the messages {routes} are encrypted, so they are only numbered. {_WITHOUT_TLS}"
+
+    def _describe(self, kinds: Iterable[MessageKind]) -> str:
+        names_by_route = defaultdict[str, set[str]](set)
+        for kind in kinds:
+            poll = self._traffic.background[kind].last
+            names_by_route[self._route(poll.link)].add(f"`{poll.text}`" if poll.text else "unnamed messages")
+        return "; ".join(f"{join_names(sorted(names))} {route}" for route, names in sorted(names_by_route.items()))
+
+    def _route(self, link: Link) -> str:
+        source, target = ends_of(self._traffic.services, link)
+        return f"from {name_of(source)} to {name_of(target)}"

@@ -1,7 +1,6 @@
 """The pages of `rashomon serve`: the home page with all runs and explorations, and a live page for each campaign.
 
     entry.py          `ResultEntry`, one row of the home page
-    runs.py           reads the entry of a run
     explorations.py   reads the entry of an exploration, a search on real replicas, or a self-test
     catalog.py        finds the directories, and caches their entries
     findings.py       marks findings as new, known or no longer seen

@@ -19,14 +19,14 @@ import random
 import threading
 import time
 import traceback
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count
-from typing import NoReturn, TypedDict
+from typing import NamedTuple, NoReturn, TypedDict
 from typing import Protocol as Interface
 
 from rashomon.node.action_log import ActionLog
 from rashomon.node.clock import SkewableClock, Timers
-from rashomon.node.event_queue import Event, EventQueue, Received
 from rashomon.node.journal import Journal, JournalFailed, encode
 from rashomon.node.links import LinkCounters
 from rashomon.node.machine import Machine, Operation
@@ -475,3 +475,48 @@ def encode_outcome(outcome: Outcome) -> bytes:
 def rng_for_incarnation(seed: int, id: str, incarnation: int) -> random.Random:
     """Return the random generator for one incarnation of a replica. The same arguments give the same random numbers."""
     return random.Random(f"{seed}/{id}/{incarnation}")
+
+
+class Received(NamedTuple):
+    """A peer's message in the mailbox."""
+
+    sender: str
+    message: Message
+
+
+Event = Request | Received
+
+
+class EventQueue:
+    """A bounded queue of events that wait to be handled. Any thread may add events, and one thread takes them."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._changed = threading.Condition()
+        self._events: deque[Event] = deque()
+        self._woken = False
+
+    def __len__(self) -> int:
+        return len(self._events)
+
+    def offer(self, events: Sequence[Event]) -> bool:
+        """Add all the events if there is room for them, or else add none. Returns whether they were added."""
+        with self._changed:
+            if len(self._events) + len(events) > self._limit:
+                return False
+            self._events.extend(events)
+            self._changed.notify()
+            return True
+
+    def wake(self) -> None:
+        """Make `take` return even if the queue is empty."""
+        with self._changed:
+            self._woken = True
+            self._changed.notify()
+
+    def take(self, limit: int, timeout_seconds: float) -> list[Event]:
+        """Wait for events and return up to `limit` of them, oldest first. The list may be empty after a timeout or `wake`."""
+        with self._changed:
+            self._changed.wait_for(lambda: self._events or self._woken, timeout_seconds)
+            self._woken = False
+            return [self._events.popleft() for _ in range(min(limit, len(self._events)))]

@@ -4,7 +4,7 @@
 |---|---|---|
 | built-in protocols | `harness/systems/builtin_replicas.py` | `simulator/`, `runs/simulated.py` |
 | Maelstrom programs | `cli/maelstrom/`, `maelstrom/`, `workloads/` | `simulator/programs/`, `runs/programs.py` |
-| servers in virtual time | `runs/server_inputs.py` | `simulator/servers/`, `runs/servers.py` |
+| servers in virtual time | `runs/servers.py` | `simulator/servers/`, `runs/servers.py` |
 
 `node_processes/` is the interface between the simulator and a program's process, and implements it in real time.
 `virtual_time/` runs an unmodified program on the simulator's clock. `virtual_time/calls/table.py` names the handler of

@@ -6,8 +6,8 @@ host.py            the replicas' processes
 order.py           starts the replicas and runs the steps, in the order of the lines
 steps.py           lets a step act on the running replicas, with `executables/neighbors.py`
 operator_steps.py  the step after each start, and restarts that are known to fail
-restart_lines.py   the line with which a replica restarts; `cleanups.py` finds the commands that it leaves out
 repeated_starts.py checks that a restart starts the same server
+cleanups.py        finds the commands that the restart of a replica leaves out
 servers.py         finds the process that listens, and whether a launcher has started it
 data_paths.py      finds the paths at which the lines keep their data
 

@@ -11,12 +11,11 @@ from markdown_it import MarkdownIt
 
 from rashomon.analysis import page as page_module
 from rashomon.analysis.availability import ServiceGap
-from rashomon.analysis.findings import _describe_faults
+from rashomon.analysis.findings import _describe_faults, stack_trace
 from rashomon.analysis.issue_text import issue_text
 from rashomon.analysis.page import analysis_page
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.sentences import opening_paragraphs
-from rashomon.analysis.stack_trace import stack_trace
 from rashomon.analysis.stored_setup import StoredSetup, read_setup, shown_yaml
 from rashomon.cli.output.analysis_files import write_analysis
 from rashomon.harness.campaign.load import load_campaign

@@ -4,9 +4,9 @@ import subprocess
 
 import pytest
 
-from rashomon.analysis.named_files import read_named_files
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.stored_setup import without_secrets
+from rashomon.analysis.tested_system import read_named_files
 
 SECRET = "swordfish"
 

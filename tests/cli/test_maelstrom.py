@@ -17,7 +17,7 @@ from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
 import rashomon
-from rashomon.cli.maelstrom.challenges import CHALLENGES
+from rashomon.cli.maelstrom.commands import CHALLENGES
 from rashomon.cli.maelstrom.nemesis import VARIANTS_BY_FAULT, usable_variants
 from rashomon.cli.main import main
 from rashomon.faults.schedule import plan_injections

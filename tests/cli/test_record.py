@@ -16,7 +16,7 @@ from rashomon.harness.clusters.detached import commands
 from rashomon.harness.clusters.records import ClusterRecord, current_directory
 from rashomon.harness.errors import EXIT_BAD_INPUT
 from rashomon.harness.explore.real.resume import new_state
-from rashomon.harness.runner.needs import Needs
+from rashomon.harness.runner.container import Needs
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.systems.by_name import make_system
 from tests.cli.test_init import directory, init  # noqa: F401

@@ -18,7 +18,7 @@ from rashomon.harness.campaign.case_names import without_shared_parts
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.evidence_summary import caveats
+from rashomon.harness.runs.results import caveats
 from tests.harness.runs.test_evidence_summary import fault, operations
 from tests.simulation.simulator.programs.support import needs_tracer
 from tests.support.programs import program

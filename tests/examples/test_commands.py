@@ -19,10 +19,9 @@ from rashomon.examples.candidates import (
     status_candidates,
     write_candidates,
 )
-from rashomon.examples.command_sender import CommandExampleSender
+from rashomon.examples.command_sender import CommandExampleSender, IgnoredLines, UsualResponses
 from rashomon.examples.commands import find_commands
 from rashomon.examples.forms import LearnedOperation, StoreForms
-from rashomon.examples.ignored_lines import IgnoredLines, UsualResponses
 from rashomon.examples.learning import LearnedDescription
 from rashomon.examples.sender import Attempt
 from rashomon.examples.variations import OMITTED, Variation, other_fields

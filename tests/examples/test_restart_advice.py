@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.examples.restart_advice import possible_fixes
+from rashomon.examples.restart_trial import possible_fixes
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.start_lines.lines import FailedRestart
 

@@ -11,7 +11,7 @@ from rashomon.flows.checkers.harm import Harm
 from rashomon.flows.checkers.serial import SerialModel
 from rashomon.flows.examiner import FlowExaminer
 from rashomon.flows.fault_selection import RequestProfile
-from rashomon.flows.recordings.finders import CommitFinder, PairFinder
+from rashomon.flows.recordings.search import CommitFinder, PairFinder
 from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.history.flow_trials import (
     FlowPlan,

@@ -11,8 +11,8 @@ from rashomon.flows.checkpoints import containers
 from rashomon.flows.checkpoints.rows import RowStore
 from rashomon.flows.database.journal import ObservedTable, RowChange
 from rashomon.flows.database.postgresql import PostgresJournal
-from rashomon.flows.recordings.coverage import CoverageLedger
 from rashomon.flows.recordings.replay import RecordingReplay
+from rashomon.flows.recordings.search import CoverageLedger
 from rashomon.flows.recordings.stages import StageFinder
 from rashomon.harness.clusters.executables.statements import Statement
 from rashomon.harness.systems.http.recording import RecordingSettings

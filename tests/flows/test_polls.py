@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from rashomon.faults.cluster import Link
-from rashomon.flows.blind_spots import BlindSpots
+from rashomon.flows.trials import BlindSpots
 from rashomon.harness.clusters.executables.statements import Statement
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.engine.polls import group_idle_messages

@@ -10,7 +10,6 @@ from rashomon.flows.checkpoints.project import Checkpoint
 from rashomon.flows.database.journal import ObservedTable, RowChange
 from rashomon.flows.database.value_changes import TrialPeriod
 from rashomon.flows.har.exchanges import LiteralRequest, LiteralResponse, RecordedRequest
-from rashomon.flows.recordings.activity import leading_stamps, renewals_in, stamps_in
 from rashomon.flows.recordings.effects import (
     EffectFilter,
     counters_of_requests,
@@ -18,7 +17,7 @@ from rashomon.flows.recordings.effects import (
     possible_request_logs,
 )
 from rashomon.flows.recordings.pairs import MAX_PARTNERS, count_distant_pairs, rank_pairs, rank_single_requests
-from rashomon.flows.recordings.replay import ReplayedRequest
+from rashomon.flows.recordings.replay import ReplayedRequest, leading_stamps, renewals_in, stamps_in
 
 
 def change(table, old, new):

@@ -13,13 +13,14 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.node.event_queue import EventQueue, Received
 from rashomon.node.journal import Journal, JournalFailed
 from rashomon.node.protocol import Outcome, Request
 from rashomon.node.runtime import (
     EXIT_HANDLER_RAISED,
     EXIT_JOURNAL_FAILED,
     Busy,
+    EventQueue,
+    Received,
     rng_for_incarnation,
 )
 from tests.support.replica_protocols import DurableReplica, NeverReplies, RuntimeFixture, read, write

@@ -9,8 +9,7 @@ from collections import defaultdict
 
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Io, Message
-from rashomon.node.protocols.paxos import Paxos, PaxosOptions
-from rashomon.node.protocols.paxos_state import Agreement, Command, Number, Proposal
+from rashomon.node.protocols.paxos import Agreement, Command, Number, Paxos, PaxosOptions, Proposal
 
 
 class CountsOldPromises(Paxos):

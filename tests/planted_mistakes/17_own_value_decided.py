@@ -5,8 +5,7 @@ It may have accepted the value of a proposer that was overtaken.
 
 from __future__ import annotations
 
-from rashomon.node.protocols.paxos import Paxos
-from rashomon.node.protocols.paxos_state import Command
+from rashomon.node.protocols.paxos import Command, Paxos
 
 
 class DecidesItsOwnValue(Paxos):

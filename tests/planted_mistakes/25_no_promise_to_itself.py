@@ -5,8 +5,7 @@ So it still accepts the value of a lower number, after it has counted itself amo
 
 from __future__ import annotations
 
-from rashomon.node.protocols.paxos import Paxos
-from rashomon.node.protocols.paxos_state import Agreement, Number
+from rashomon.node.protocols.paxos import Agreement, Number, Paxos
 
 
 class PromisesNothingToItself(Paxos):

@@ -5,8 +5,7 @@ Some may have come after the majority was asked. A value may have been chosen in
 
 from __future__ import annotations
 
-from rashomon.node.protocols.paxos import Paxos
-from rashomon.node.protocols.paxos_state import Agreement, Proposal
+from rashomon.node.protocols.paxos import Agreement, Paxos, Proposal
 
 
 class AnswersAllReads(Paxos):

@@ -5,8 +5,7 @@ With it the new number is missing. After a restart the acceptor reports the valu
 
 from __future__ import annotations
 
-from rashomon.node.protocols.paxos import Paxos
-from rashomon.node.protocols.paxos_state import Agreement, Command, Number
+from rashomon.node.protocols.paxos import Agreement, Command, Number, Paxos
 
 
 class WritesNoValueTwice(Paxos):

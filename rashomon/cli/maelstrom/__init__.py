@@ -4,7 +4,6 @@ commands.py      the subcommands `test`, `challenge` and `serve`
 flags.py         the options of the subcommands, their parsed `MaelstromSettings`, and the detection of typographic dashes
 translation.py   from the settings to a campaign
 nemesis.py       from `--nemesis` to the campaign's faults
-challenges.py    the Gossip Glomers challenges, with their command lines and goals
 execution.py     saves the campaign, runs it, and prints logs and messages during a run
 shrinking.py     shrinks a run with a violation
 """

@@ -13,7 +13,7 @@ evidence        the conditions for `valid`, with `observers`
 jobs            reads the states of background work
 checker         the verdict
 details         the stored details of a finding, which reports and searches read
-tables          the table of a finding, with `changed_rows`
+tables          the table of a finding
 explain         the wording of findings and summaries
 notes           the wording of everything that is printed but is no finding
 
@@ -24,7 +24,7 @@ Design decisions:
 of `tokens_used`, or of a quota near two billion. For the same reason, secrets are replaced by keyed hashes instead of
 being removed.
 
-Behavior decides whether a difference is harmless (`flows/checkers/harmless.py`, `flows/recordings/activity.py`). Names
+Behavior decides whether a difference is harmless (`flows/checkers/harmless.py`, `flows/recordings/replay.py`). Names
 only order findings (`flows/checkers/harm.py`), and link short IDs to the columns that refer to them
 (`flows/checkers/equalities.py`).
 """

@@ -10,5 +10,5 @@ table_copies.py  the changes for which MySQL fires no trigger
 net_change.py    the state that a journal adds up to
 value_changes.py how the values of a row have changed
 
-`postgresql_restore.py` and `mysql_restore.py` write rows back, for the checkpoints of a recording.
+`postgresql_restore.py` and `mysql.py` write rows back, for the checkpoints of a recording.
 """

@@ -76,7 +76,7 @@ class EffectFilter:
         self.request_logs: set[str] = set()
         self._session_tables: set[str] = set()
         self.activity: set[ChangeKind] = set()
-        """The times of the last activity. See `activity.py`."""
+        """The times of the last activity. See `replay.py`."""
         self._renewed: set[ChangeKind] = set()
         """Further such times, which the application first renewed after the replay."""
         self._late: set[ChangeKind] = set()

@@ -1,42 +1,64 @@
-"""Replays a recording with this run's cookies and tokens, and sets a checkpoint after each request that writes."""
+"""Replays a recording with this run's cookies and tokens, and sets a checkpoint after each request that writes.
+
+This module also recognizes the times of a user's last activity. A middleware commits such a time separately, also if the
+request then fails.
+
+A *stamp* is an update that only sets columns to the current time. A stamp such as `redeemed_at` is the effect of its request.
+A stamp is activity if a successful read sets it too, or if a request that is repeated renews it before its other changes.
+So is the stamp with which a login begins.
+
+This module also learns during the replay which work follows the response of each route.
+
+Trials wait for a worker service, and for writes that follow promptly. What the server itself writes much later, as from a queue
+in its memory, is ignored, because waiting for it would make every trial take seconds. It is waited for only if some request
+also writes the same data before its response.
+"""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import NamedTuple
 
 from rashomon.flows.checkers.harmless import unqualified
 from rashomon.flows.checkers.refusals import is_success
+from rashomon.flows.checkers.times import unix_seconds
 from rashomon.flows.checkpoints.project import Checkpoint, NoTablesYet, ProjectCheckpoints, WrittenTable
+from rashomon.flows.database.journal import RowChange
 from rashomon.flows.database.value_changes import TrialPeriod
 from rashomon.flows.har.divergence import asks_for_login, difference
 from rashomon.flows.har.exchanges import LiteralRequest, LiteralResponse, RecordedRequest, Recording
 from rashomon.flows.har.translation import Translator
-from rashomon.flows.recordings.activity import leading_stamps, renewals_in, stamps_in
+from rashomon.flows.quiet_period import FIRST_QUIET_SECONDS, FixedQuietPeriod, QuietPeriod
 from rashomon.flows.recordings.effects import (
     ChangeKind,
     Changes,
     EffectFilter,
+    columns_of,
     counters_of_requests,
     kinds_of,
     possible_request_logs,
 )
-from rashomon.flows.recordings.late_work import LateWork
 from rashomon.flows.recordings.sending import is_error, send_literal, send_outside_trial
 from rashomon.flows.steps import StepSender
 from rashomon.harness.clusters.networks.exchange_watch import SeenExchange
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.engine.exchanges import ends_of
-from rashomon.harness.engine.traffic import RequestTraffic
+from rashomon.harness.engine.traffic import MIN_QUIET_SECONDS, RequestTraffic
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.http.recording import RecordingSettings
 
 _RETRY_SECONDS = 0.5
 _IDLE_SECONDS = 1.1
 _UNAVAILABLE = (None, 502, 503)
+
+_LATE_SECONDS = 2.2
+_MAX_LONG_WAITS = 60
+_MARGIN = 1.5
 
 
 @dataclass(eq=False)
@@ -324,3 +346,141 @@ class RecordingReplay:
 
 def _is_new_cookie(translator: Translator, sent: LiteralRequest, value: str) -> bool:
     return translator.is_session_value(value) and value not in sent.headers.get("cookie", "")
+
+
+def stamps_in(changes: Changes, period: TrialPeriod) -> frozenset[ChangeKind]:
+    """Return the columns that were stamped during a period."""
+    return kinds_of({service: [row for row in rows if _is_stamp(row, period)] for service, rows in changes.items()})
+
+
+def leading_stamps(changes: Changes, stamps: frozenset[ChangeKind]) -> frozenset[ChangeKind]:
+    """Return the stamps that precede the other changes of a request. There are none if it only stamps."""
+    if kinds_of(changes) <= stamps:
+        return frozenset()
+    return stamps & kinds_of({service: rows[:1] for service, rows in changes.items()})
+
+
+def renewals_in(changes: Changes, period: TrialPeriod, run_began: float) -> Changes:
+    """Return the changes of the rows in which only a stamp of this run was renewed."""
+    return {service: _renewals(rows, period, run_began) for service, rows in changes.items()}
+
+
+def _renewals(changes: Sequence[RowChange], period: TrialPeriod, run_began: float) -> list[RowChange]:
+    changes_by_row = grouped(filter(columns_of, changes), lambda change: (change.table, change.key))
+    renewed = (row for row in changes_by_row.values() if all(_renews(change, period, run_began) for change in row))
+    return [change for row in renewed for change in row]
+
+
+def _is_stamp(change: RowChange, period: TrialPeriod) -> bool:
+    if change.old is None or change.new is None:
+        return False
+    return all(period.includes(change.new[column]) for column in columns_of(change))
+
+
+def _renews(change: RowChange, period: TrialPeriod, run_began: float) -> bool:
+    def step_seconds(column: str) -> float:
+        old, new = (unix_seconds((version or {}).get(column)) or 0.0 for version in (change.old, change.new))
+        return new - old
+
+    shortest_step = period.began - period.ended - 1  # a request that was held stores an earlier time
+    longest_step = period.ended - run_began + 1
+    steps = map(step_seconds, columns_of(change))
+    return _is_stamp(change, period) and all(shortest_step <= step <= longest_step for step in steps)
+
+
+@dataclass
+class _RouteWork:
+    has_worker: bool = False
+    delay_by_table: dict[str, float] = field(default_factory=dict)
+    """The longest time from a response to a write, in seconds."""
+
+
+class LateWork:
+    """The work that follows each route. `changes` returns the rows that have changed since the last checkpoint."""
+
+    def __init__(
+        self, traffic: RequestTraffic, changes: Callable[[], Changes], effects: EffectFilter, stated_seconds: float
+    ) -> None:
+        self._traffic = traffic
+        self._changes = changes
+        self._effects = effects
+        self._stated_seconds = max(stated_seconds, MIN_QUIET_SECONDS)
+        self._work_by_route = defaultdict[str, _RouteWork](_RouteWork)
+        self._period_by_route: dict[str, QuietPeriod] = {}
+        self.is_learning = True
+        self._long_waits = 0
+        self._watched: set[tuple[str, bool]] = set()
+        """The routes that have had a long wait, each with whether the request had sent a write."""
+
+    def wait(self, recorded: RecordedRequest, status: int | None, replica: str) -> list[SeenExchange]:
+        """Wait for the work after a response of the replay, and return all messages of the request."""
+        traffic = self._traffic
+        responded = traffic.now()
+        route = recorded.route
+        if not self.is_learning:
+            return traffic.wait_for_silence(self.seconds_of(route))
+        is_reading = recorded.request.is_reading
+        writes = self._writes_in(traffic.seen())
+        if writes and not is_reading:  # a page that marks notifications as read is no reason to wait for them
+            self._effects.add_prompt(
+                self._changes(), {unqualified(table) for write in writes for table in write.statement.tables}
+            )
+        seen = traffic.wait_for_silence(self.seconds_of(route))
+        has_written = bool(self._writes_in(seen))
+        may_wait_long = not is_reading and self._long_waits < _MAX_LONG_WAITS
+        work = self._work_by_route[route]
+        # A late write must not fall into the next request, where it would pass for a prompt write.
+        may_spill = may_wait_long and work.delay_by_table and not work.has_worker
+        if not has_written and (is_reading or not is_success(status)):
+            return seen
+        if (route, has_written) in self._watched and not may_spill:
+            return seen
+        self._watched.add((route, has_written))
+        seen = traffic.wait_for_silence(FIRST_QUIET_SECONDS + traffic.polling_seconds())
+        if may_wait_long:
+            self._long_waits += 1
+            seen = self._wait_long(len(seen), replica)
+        self._learn(work, seen, responded, replica)
+        return seen
+
+    def has_work(self, route: str) -> bool:
+        return self._work_by_route[route].has_worker or bool(self._delays(route))
+
+    def seconds_of(self, route: str) -> float:
+        """Return the silence after which the work of a route is finished."""
+        if not self.has_work(route):
+            return self._stated_seconds
+        return max(self._stated_seconds, FIRST_QUIET_SECONDS, *self._delays(route))
+
+    def period_of(self, route: str) -> QuietPeriod:
+        kind = QuietPeriod if self.has_work(route) else FixedQuietPeriod
+        return self._period_by_route.setdefault(route, kind(self._traffic, self.seconds_of(route)))
+
+    def _writes_in(self, seen: Sequence[SeenExchange]) -> list[SeenExchange]:
+        return [sent for sent in self._traffic.foreground(seen) if sent.statement.writes]
+
+    def _delays(self, route: str) -> list[float]:
+        delays = self._work_by_route[route].delay_by_table.items()
+        return [_MARGIN * seconds for table, seconds in delays if not self._effects.hides_late_writes(table)]
+
+    def _wait_long(self, prompt_messages: int, replica: str) -> list[SeenExchange]:
+        traffic = self._traffic
+        prompt = self._changes()
+        traffic.sleep(_LATE_SECONDS - FIRST_QUIET_SECONDS)
+        seen = traffic.wait_for_silence(MIN_QUIET_SECONDS)
+        late_writes = [sent for sent in seen[prompt_messages:] if sent.statement.writes]
+        has_prompt_effect = any(self._effects.apply(prompt).values())
+        if has_prompt_effect and not traffic.links_of_workers(late_writes, replica):
+            entries = {change.entry for rows in prompt.values() for change in rows}
+            for service, rows in self._changes().items():
+                self._effects.add_late({service: [change for change in rows if change.entry not in entries]})
+        return seen
+
+    def _learn(self, work: _RouteWork, seen: Sequence[SeenExchange], responded: int, replica: str) -> None:
+        traffic = self._traffic
+        writes = self._writes_in(seen)
+        work.has_worker |= bool(traffic.links_of_workers(writes, replica))
+        for sent in writes:
+            if (delay := (traffic.time_of(sent) - responded) / 1e9) > 0:
+                for table in filter(None, sent.statement.tables):
+                    work.delay_by_table[table] = max(delay, work.delay_by_table.get(table, 0.0))

@@ -1,46 +1,68 @@
 """Searches a recording: replays it, and runs one flow for each pair, or with faults for each request.
 
 `rounds.py` orders the trials. Afterwards, each tested request must still work at its checkpoint.
+
+This module also chooses the trials of recorded requests.
+
+A recording has many flows, so each pauses twice: after its best schedules, and after those that the verdict `valid` needs.
 """
 
 from __future__ import annotations
 
 import math
 import time
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from functools import partial
+from itertools import filterfalse
 
 from msgspec.structs import replace
 
 from rashomon.flows.checkers.harmless import unqualified
 from rashomon.flows.checkers.merging import is_known_cause
+from rashomon.flows.checkers.refusals import is_success
 from rashomon.flows.checkers.serial import SerialModel
 from rashomon.flows.checkpoints.project import RestoreError
 from rashomon.flows.examiner import FlowExaminer
+from rashomon.flows.fault_selection import FaultCandidate, RequestProfile, StepRank, rank_messages
+from rashomon.flows.half_done import HalfDoneFinder
 from rashomon.flows.har.exchanges import RecordedRequest, Recording
 from rashomon.flows.har.routes import mask_tokens, printable
 from rashomon.flows.progress import FlowProgress
-from rashomon.flows.recordings.coverage import WRITE_FLOWS, CoverageLedger
-from rashomon.flows.recordings.finders import CommitFinder, PairFinder
+from rashomon.flows.quiet_period import FixedQuietPeriod
+from rashomon.flows.races import RaceFinder
+from rashomon.flows.recordings.effects import INSERTED
 from rashomon.flows.recordings.pairs import RequestPair, count_distant_pairs, rank_pairs, rank_single_requests
-from rashomon.flows.recordings.replay import RecordingReplay
+from rashomon.flows.recordings.replay import RecordingReplay, ReplayedRequest
 from rashomon.flows.recordings.rounds import PairFlow, Rounds
 from rashomon.flows.recordings.stages import PairPlacement, StageFinder, placements_of
 from rashomon.flows.recordings.steps import CheckpointSteps
 from rashomon.flows.trials import OutOfTime, TrialContext, TrialRecipe, TrialRunner
 from rashomon.flows.workload import FlowsOptions
 from rashomon.harness.errors import NOTICES
-from rashomon.harness.history.flow_trials import FlowEnd, FlowPlan, PairProgress, UnfinishedRecording, flow_event
+from rashomon.harness.history.flow_trials import (
+    FlowEnd,
+    FlowPlan,
+    PairProgress,
+    RecordingCoverage,
+    Schedule,
+    UnfinishedRecording,
+    flow_event,
+)
+from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.http.recording import RecordingSettings
-from rashomon.harness.text import counted
+from rashomon.harness.text import counted, join_names
 from rashomon.node.registry import unknown_name
 
 _OPTIONAL_SHARE = 0.8
 """No optional flow begins after this share of the time, so that the last flow and the final check can finish."""
 _RECHECK_MARGIN = 2.0
 _RESTORE_SECONDS = 0.05
+
+WRITE_FLOWS = "write `flows` for such requests, and add them to `skip`"
 
 
 @dataclass
@@ -252,3 +274,209 @@ class RecordingSearch:
             self._ledger.left_out_pairs[kind].append(self._title_of(flow.pair))
         flow.end = runner.blind_spots.added_to(flow.end)
         self.context.history.append(flow_event(flow.end))
+
+
+class PairFinder(RaceFinder):
+    """Searches one pair at one checkpoint. It tries no unlikely holds, of which a large application has hundreds."""
+
+    def _search(self) -> Iterator[None]:
+        examiner = self._examiner
+        has_work = not all(isinstance(period, FixedQuietPeriod) for period in examiner.runner.quiet_by_action.values())
+        if has_work:  # the replay has warmed the application up, but the runner has to learn the workers
+            examiner.warm_up()
+        if len(examiner.single_orders) > 1 or not has_work:
+            self._untested = list(self._model.plan.pairs)
+        examiner.learn([(), *examiner.single_orders], times=1)
+        yield from self._try_likely_holds()
+        if not any(len(trial.schedule.requests) > 1 for trial in self._model.concurrent_trials):
+            for schedule in [*self._possible[:1], *self._at_once] or self._unlikely[:1]:
+                examiner.try_schedule(schedule)
+        self._unlikely.clear()
+        self.has_required_trials = True
+        yield from self._pause()
+        if not examiner.confirms_finding():
+            yield from self._try_possible_schedules()
+
+    def _try_queued_holds(self) -> Iterator[None]:
+        if self._likely and not self._untested:
+            *earlier, commit = self._first_transaction()
+            is_blocked = self._examiner.try_schedule(commit).result.overlap == "blocked"
+            if is_blocked and earlier:  # the other request can only run before the first write takes its lock
+                self._examiner.try_schedule(earlier[0])
+            yield from self._pause()
+        yield from super()._try_queued_holds()
+
+    def _first_transaction(self) -> list[Schedule]:
+        """Return the likely holds of the first transaction that changes a compared row, ending with that at its commit.
+
+        Until this commit, the other request reads stale data.
+        """
+        for order in dict.fromkeys(schedule.requests for schedule in self._likely):
+            serial = self._model.serial[order][0]
+            changed = {unqualified(table) for seen in serial.result.state.values() for table in seen.body}
+            messages = serial.messages_of(0)
+            has_effect = False
+            holds = []
+            for message, rank in zip(messages, rank_messages(messages), strict=True):
+                has_effect |= message.writes and not changed.isdisjoint(map(unqualified, message.tables))
+                schedule = Schedule("hold", order, message.point)
+                if schedule in self._likely:
+                    holds.append(schedule)
+                if rank is StepRank.COMMIT:
+                    if has_effect and schedule in holds:
+                        return holds
+                    holds.clear()
+        return self._likely[:1]
+
+    def _try_at_once(self, schedule: Schedule) -> None:
+        self._examiner.try_at_once(schedule, seconds=0.0)
+
+    def _give_up(self, undecided: str) -> str:
+        return ""  # the search reports all unfinished pairs together
+
+
+class CommitFinder(HalfDoneFinder):
+    """Interrupts one request at its commits. Its first turn ends before a slow restart, or with its first lasting damage."""
+
+    _has_paused = False
+
+    def _allowed_candidates(self, profile: RequestProfile) -> Iterator[FaultCandidate]:
+        return (candidate for candidate in super()._allowed_candidates(profile) if candidate.rank is StepRank.COMMIT)
+
+    def _order_first_pass(self, passes: list[list[Schedule]]) -> list[Schedule]:
+        return sorted(super()._order_first_pass(passes), key=lambda schedule: self._untried[schedule].needs_restart)
+
+    def _before_step(self, schedule: Schedule, ends_first_pass: bool) -> Iterator[None]:
+        self.has_required_trials |= ends_first_pass
+        has_lasting_damage = bool(self._examiner.runner.unrecovered)
+        if has_lasting_damage:  # the next fault may wait for recovery until the time is up
+            self._examiner.confirms_finding()
+        is_slow = has_lasting_damage or self._untried[schedule].needs_restart
+        ends_best = self._steps_done and is_slow and not self._has_paused
+        if ends_first_pass or ends_best:
+            self._has_paused = True
+            yield from self._pause()
+
+    def _give_up(self, undecided: str) -> str:
+        return super()._give_up(undecided) if undecided else ""
+
+
+class CoverageLedger:
+    """Classifies the requests of the first complete replay. `skip` has the user's patterns."""
+
+    def __init__(self, stages: StageFinder, skip: Sequence[str]) -> None:
+        self._stages = stages
+        self._skip = skip
+        self._requests = list(stages.replay.requests.values())
+        self.writing = [request for request in self._requests if request.kinds or not request.is_reading]
+        self._unskipped = list(filterfalse(self._is_skipped, self._requests))
+        self.tested: set[RecordedRequest] = set()
+        self.left_out_pairs = defaultdict[str, list[str]](list)
+
+    def candidates(self) -> list[ReplayedRequest]:
+        """Return the requests that change rows, and those that may have been refused because of an earlier request."""
+        return [request for request in self.writing if not self._why_unusable(request)]
+
+    def problems_of_replay(self) -> Iterator[str]:
+        needed = [request for request in self.writing if not self._is_skipped(request)]
+        if failed := [request for request in needed if request.divergence]:
+            first = next(request for request in self._unskipped if request.divergence)
+            _, separator, cause = first.divergence.partition(": ")
+            later = failed[0].divergence.removesuffix(separator + cause)
+            also = "" if first is failed[0] else f"; then {failed[0].recorded.name} {later}"
+            yield (
+                f"{len(failed):,} of {counted(len(self.writing), 'writing request')} did not replay. The first difference "
+                f"is request {first.recorded.number}, {first.recorded.name}, which {first.divergence}{also}"
+            )
+        yield from self._problems_of_outside_hosts()
+        for request in self._unskipped:
+            yield from self._problems_of_tables(request)
+        unrestored = self._stages.replay.checkpoints.unrestored
+        for request in needed:
+            for store in sorted(unrestored.keys() & set(map(name_of, request.written_services))):
+                yield f"{request.recorded.name} uses {store}, which is neither restored nor observed: {WRITE_FLOWS}"
+        for request in needed:
+            is_unexplained = not (request.kinds or request.recorded.is_login) and is_success(request.response.status)
+            if is_unexplained and unrestored:
+                yield f"{request.recorded.name} changed no rows, but may have written to {min(unrestored)}: {WRITE_FLOWS}"
+            if is_unexplained and request.recorded.response.text is None and request.response.status == 200:
+                yield (
+                    f"{request.recorded.name} changed no rows, and may have been refused: export the recording with the "
+                    "bodies of its responses, or add the request to `skip`"
+                )
+        if not any(request.kinds for request in self.candidates()):
+            yield "no request that can be tested changes a row: record some that do, such as creating or editing something"
+
+    def _problems_of_tables(self, request: ReplayedRequest) -> Iterator[str]:
+        replay = self._stages.replay
+        name = request.recorded.name
+        for table in replay.new_tables_by_request.get(request.recorded, ()):
+            yield (
+                f"{table} appeared or got a partition during {name}, so the request's rows there are neither restored "
+                "nor observed: create the table or partition when the project starts, or add the request to `skip`"
+            )
+        for part in sorted(replay.checkpoints.unrestored_behind(request.written_tables)):
+            yield f"{name} may write to {part}, which is neither restored nor observed: {WRITE_FLOWS}"
+
+    def _problems_of_outside_hosts(self) -> Iterator[str]:
+        replay = self._stages.replay
+        unrestored = "which is outside the project, and neither restored nor observed"
+        for request in self._unskipped:
+            if request.outside_hosts:
+                yield f"{request.recorded.name} uses {min(request.outside_hosts)}, {unrestored}: {WRITE_FLOWS}"
+        explained = {address for request in self._requests for address in request.outside_hosts}
+        for address in sorted(replay.outside_hosts_since(replay.began_ns) - explained):
+            yield f"the application used {address}, {unrestored}: add that server to the Compose file"
+        for access in replay.checkpoints.unguarded:
+            yield f"{access.service} {access.description}, so a request may use a server {unrestored}: remove that"
+
+    def problems(self) -> Iterator[str]:
+        """Yield the reasons why the recording is not `valid`."""
+        yield from self.problems_of_replay()
+        for request in self.writing:
+            recorded = request.recorded
+            is_optional = (request.is_reading or recorded.is_login) and recorded not in self.tested
+            if recorded in self._stages.broken and not is_optional:
+                yield (
+                    f"{recorded.name} no longer works at its checkpoint (it {self._stages.broken[recorded]}). It may depend "
+                    "on something that is not restored, such as a limit or a cache in memory: switch that off, or add the "
+                    "request to `skip`"
+                )
+        if not self.tested:
+            yield "no request could be tested"
+
+    def summary(self, lists_untested: bool) -> RecordingCoverage:
+        left_out = defaultdict[str, list[str]](list)
+        for kind, names in self._stages.replay.recording.left_out.items():
+            left_out[kind] += names
+        for request in self.writing:
+            if request.recorded not in self.tested:
+                left_out[self._why_untested(request)].append(request.recorded.name)
+        replayed = sum(not request.divergence for request in self.writing)
+        listed = {**left_out, **self.left_out_pairs} if lists_untested else {}
+        return RecordingCoverage(len(self.writing), replayed, len(self.tested), listed)
+
+    def _is_skipped(self, request: ReplayedRequest) -> bool:
+        names = (request.recorded.route, request.recorded.name)
+        return any(name == pattern or fnmatchcase(name, pattern) for name in names for pattern in self._skip)
+
+    def _why_unusable(self, request: ReplayedRequest) -> str:
+        if self._is_skipped(request):
+            return "requests in `skip`"
+        if request.divergence:
+            return "requests that did not replay"
+        is_sign_up = is_success(request.response.status) and any(kind.column == INSERTED for kind in request.kinds)
+        return "logins" if request.recorded.is_login and not is_sign_up else ""
+
+    def _why_untested(self, request: ReplayedRequest) -> str:
+        if reason := self._why_unusable(request):
+            return reason
+        if request.recorded in self._stages.broken:
+            return "requests that do not work a second time"
+        if not is_success(request.response.status):
+            return "requests that were refused"
+        if request.kinds:
+            return "requests for which there was no time"
+        if stores := request.after.other_stores:
+            return f"requests that change only {join_names(stores)}, which is restored but not compared"
+        return "requests that change no compared rows"

@@ -12,7 +12,6 @@ nor killed with them. In a Compose project, each intercepted service has its own
 | undo_file     | keeps the durable content of one file |
 | entry_log     | follows the creations, renames and deletes that no sync has covered |
 | points        | counts a replica's crash points, and holds it at one of them |
-| point_names   | names the crash point of a call |
 | files         | finds the file that a call changes |
 | clocks        | chooses the clock calls that reach the server, and handles them |
 | replica       | the clock offsets of one replica, and their measurement |

@@ -3,7 +3,7 @@
 `cases.py` expands a file into cases, `defaults.py` completes each case to a `RunSpec` (`spec/run.py`), and
 `validate.py` rejects combinations that cannot work.
 
-Settings without effect are found by `ignored_settings.py`, `Fault.ignored_options` and `systems/ignored_keys.py`.
+Settings without effect are found by `ignored_settings.py`, `Fault.ignored_options` and `systems/external_loader.py`.
 
 Design decisions:
 

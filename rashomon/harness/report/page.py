@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from itertools import groupby
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
@@ -28,7 +28,6 @@ from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.headline import ShownFindings, headline, read_shown_findings, why_lost
 from rashomon.harness.report.index import consistency_of
-from rashomon.harness.report.log_entries import Entry, merge_with_events
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
 from rashomon.harness.report.narration.story import Story, read_story, story_of_finding
@@ -73,6 +72,9 @@ MAX_OPERATIONS = 200_000
 """The maximum number of operations in a report. More would slow the browser down, so a longer run is shown only in part."""
 _TIME_COLUMN_WIDTH = 8
 """The width of the time at the beginning of a line of `story.txt`."""
+
+_MAX_EXPANDED_LINES = 60
+_MIN_COLLAPSED_LINES = 3
 
 
 class ReportSection(Protocol):
@@ -293,3 +295,35 @@ def narrative(run: RunDirectory, story: Story | None) -> list[str]:
     return [
         line for _, steps in simultaneous for line in sorted(steps, key=lambda line: f"  {VIOLATION_PREFIX}" in line)
     ]
+
+
+@dataclass(frozen=True)
+class Entry:
+    """One entry in a report's chronological log: a fault, a finding, a log line, or a collapsed group of log lines."""
+
+    kind: str
+    """The type of entry: `fault`, `finding` or `log`."""
+    time: int
+    text: str
+    replica: str = ""
+    folded: tuple[Entry, ...] = ()
+
+
+def merge_with_events(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
+    """Merge log lines with faults and findings in time order.
+
+    Three or more consecutive lines of low priority are collapsed into one entry.
+    """
+    entries: list[Entry] = []
+    items: list[Entry | LogLine] = [*events, *lines]  # at equal times, events come before log lines
+    for is_minor, group in groupby(sorted(items, key=lambda item: item.time), _is_minor):
+        run = [item if isinstance(item, Entry) else Entry("log", item.time, item.text, item.replica) for item in group]
+        if is_minor and len(run) >= _MIN_COLLAPSED_LINES:
+            entries.append(Entry("log", run[0].time, "", folded=tuple(run)))
+        else:
+            entries += run
+    return entries
+
+
+def _is_minor(item: Entry | LogLine) -> bool:
+    return isinstance(item, LogLine) and item.rank >= _MAX_EXPANDED_LINES

@@ -6,7 +6,6 @@
 | module     | responsibility |
 |------------|----------------|
 | choice     | returns the runner for some systems, if they need one |
-| needs      | finds the files, images and Python packages that a project needs |
 | image      | builds the runner's image from the installed package |
 | container  | defines and starts the runner |
 | calls      | calls a function in the runner, and relays its input, output and Ctrl-C |

@@ -10,9 +10,10 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from itertools import chain
+from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.faults.services import targets_of
@@ -57,7 +58,7 @@ from rashomon.harness.extensions import (
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.events import Event, HistoryWriter, harness_event
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.scenes import SCENE_SECONDS
+from rashomon.harness.history.scenes import SCENE_SECONDS, SCENES
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.formation import Formation
@@ -65,9 +66,10 @@ from rashomon.harness.runs.kept_data import keeps_data, save_data
 from rashomon.harness.runs.meaning_probe import find_misunderstanding
 from rashomon.harness.runs.product_version import product_versions
 from rashomon.harness.runs.results import RunRecord, saved_statuses
-from rashomon.harness.runs.scenes import play_scenes
 from rashomon.harness.runs.sent_messages import write_sent_messages
 from rashomon.harness.runs.violation_watch import ViolationDisplay, ViolationWatch
+from rashomon.harness.scenes.levels import OVERTIME_FACTOR, required_levels
+from rashomon.harness.scenes.search import find_venue, search_levels
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.interception import interceptions_of
@@ -466,3 +468,18 @@ def _max_open_files(replicas: int, clients: int) -> int:
     """Return an upper bound for the open files of the proxy process, which holds two sockets for every connection."""
     between_replicas = replicas * (replicas - 1)
     return 64 + 2 * clients * replicas + 5 * between_replicas
+
+
+def play_scenes(spec: RunSpec, cluster: RealCluster, directory: Path, interrupt: threading.Event) -> list[Event]:
+    """Save the script of each finding, and return an event for each level."""
+    seconds = spec.workload.options[SCENE_SECONDS]
+    deadline = time.monotonic() + OVERTIME_FACTOR * seconds
+
+    def must_end() -> bool:
+        return interrupt.is_set() or time.monotonic() > deadline
+
+    venue = find_venue(cluster)
+    reports = list(search_levels(venue, required_levels(spec), seconds, spec.seed, must_end)) if venue else []
+    for proof in (proof for report in reports for proof in report.proofs):
+        (directory / proof.file_name).write_text(proof.script, "utf-8")
+    return [harness_event(SCENES, report.sentence, report=asdict(report)) for report in reports]

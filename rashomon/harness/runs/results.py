@@ -1,4 +1,16 @@
-"""Collects what happens during a run, derives its verdict, and writes `results.json`."""
+"""Collects what happens during a run, derives its verdict, and writes `results.json`.
+
+This module also summarizes the evidence behind the verdict `valid`, so that readers know how much the run proves:
+
+    4,147 ok operations (1,203 during faults); 9 faults took effect (7 kill, 2 pause); not tested: network faults, leader faults
+
+A category is listed as not tested only if the history shows that for certain. `caveats` lists outages that weaken the
+verdict:
+
+    no operation succeeded during 1 of 9 faults, until healing began: kill #6 (13.7 to 15.2 s)
+    no operation succeeded for 15.2 s (5.2 to 20.4 s)
+    no operation succeeded during 1 of 9 faults (kill #6), and once for 15.2 s (5.2 to 20.4 s)
+"""
 
 from __future__ import annotations
 
@@ -8,7 +20,8 @@ import platform
 import shlex
 import time
 from array import array
-from collections.abc import Iterable, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
@@ -17,23 +30,27 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
+from rashomon.faults.traits import NETWORK_CATEGORIES
 from rashomon.harness.campaign.checks import check_options, checker_names
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of
 from rashomon.harness.campaign.unsent_operations import describe_unsent_operations
 from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.checkers.diagnosis import AcceptedDamage
 from rashomon.harness.checkers.result import CheckResult, distinct_findings
-from rashomon.harness.checkers.run.availability import Availability
+from rashomon.harness.checkers.run.availability import Availability, measure
 from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, UNDECLARED_MODEL, Circumstances, decide
 from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors
+from rashomon.harness.checkers.run.fault_evidence import describe_failed_healings
 from rashomon.harness.checkers.run.liveness import Liveness
 from rashomon.harness.checkers.run.operation_evidence import has_declarations
 from rashomon.harness.clusters.disks.restart_files import RestartArchive
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
+from rashomon.harness.diagnosis.count_table import count_during_faults
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
 from rashomon.harness.diagnosis.log_summary import new_warnings
 from rashomon.harness.errors import RunFailed
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import (
     FINAL_READS,
@@ -49,16 +66,97 @@ from rashomon.harness.history.message_counts import MessageCounts, message_count
 from rashomon.harness.history.operations import OperationCounts, count_operations
 from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunGuarantees, RunResult, SurvivingWrite
 from rashomon.harness.runs.checked_clients import has_passed
-from rashomon.harness.runs.evidence_summary import CRASH, LEADER, NETWORK, caveats, summarize_evidence
 from rashomon.harness.runs.stale_read_chance import describe_missed_chance, has_missed_chance
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
+from rashomon.harness.text import counted, list_first
 
 _log = logging.getLogger(__name__)
 
 SECONDS = tuple(duration.name for duration in fields(Durations))
 _MAX_ERROR_KINDS = 20
 _PACKAGES = ("rashomon", "flask", "requests", "urllib3", "waitress", "toxiproxy-python")
+
+_SHORT_FAULT_SECONDS = 1.0
+"""A fault shorter than this is not reported as an outage, because no operation may have had time to succeed."""
+_LONG_OUTAGE_SECONDS = 5.0
+_MAX_LISTED = 3
+NETWORK, CRASH, LEADER = "network faults", "crashes", "leader faults"
+
+
+def summarize_evidence(
+    successes: Sequence[int],
+    events: Sequence[Event],
+    leader_role: str | None,
+    also_tested: Collection[str] = (),
+    *,
+    unsent: Sequence[str] = (),
+) -> str:
+    """Return one sentence that says how many operations succeeded, which faults took effect, and what was not tested.
+
+    `successes` are the times at which operations succeeded. `events` are the events of the nemesis and the harness.
+    `leader_role` is the system's name for its leader role, or None. `also_tested` lists the categories (`NETWORK`,
+    `CRASH`, `LEADER`) that the run exercised without an injection. `unsent` names the described operations that the
+    run never sent.
+    """
+    injections = find_injections(events)
+    total = counted(len(successes), "ok operation")
+    if not injections:
+        return _with_untested(f"{total}; no fault was injected", unsent)
+    verified = [injection for injection in injections if injection.proof == "verified"]
+    during = count_during_faults(successes, injections)
+    counts = Counter(injection.fault for injection in verified)
+    kinds = ", ".join(f"{count} {fault}" for fault, count in counts.most_common())
+    number = counted(len(verified), "fault")
+    effective = f"{number} took effect ({kinds})" if kinds else "no fault had a measurable effect"
+    possible = [injection for injection in injections if not injection.had_no_effect]
+    untested = [category for category in _untested_categories(possible, leader_role) if category not in also_tested]
+    sentence = f"{total} ({during:,} during faults); {effective}"
+    return _with_untested(sentence, [*untested, *unsent])
+
+
+def _with_untested(sentence: str, untested: Sequence[str]) -> str:
+    return f"{sentence}; not tested: {', '.join(untested)}" if untested else sentence
+
+
+def caveats(history: Sequence[Event]) -> list[str]:
+    """Return warnings about long outages and failed healings, which make a verdict weaker than the run's size suggests."""
+    injections = find_injections(history)
+    return list(filter(None, [_describe_outages(history, injections), describe_failed_healings(injections)]))
+
+
+def _describe_outages(history: Sequence[Event], injections: Sequence[RecordedInjection]) -> str:
+    if not (measured := measure(history)):
+        return ""
+    longest = ""
+    if (measured["longest_unavailable_seconds"] or 0) >= _LONG_OUTAGE_SECONDS:
+        begin, end = measured["longest_unavailable_window"]
+        longest = f"for {end - begin:.1f} s ({begin:.1f} to {end:.1f} s)"
+    verified = {injection.number for injection in injections if injection.proof == "verified"}
+    faults = [fault for fault in measured["progress"] if fault["number"] in verified]
+    period_by_title = {
+        f"{fault['fault']} #{fault['number']}": f"{fault['from']:.1f} to {fault['to']:.1f} s"
+        for fault in faults
+        if not fault["succeeded"] and fault["busy_seconds"] >= _SHORT_FAULT_SECONDS
+    }
+    if not period_by_title:
+        return longest and f"no operation succeeded {longest}"
+    opening = f"no operation succeeded during {len(period_by_title)} of {counted(len(faults), 'fault')}"
+    if longest:
+        return f"{opening} ({list_first(list(period_by_title), _MAX_LISTED)}), and once {longest}"
+    outages = [f"{title} ({period})" for title, period in period_by_title.items()]
+    return f"{opening}, until healing began: {list_first(outages, _MAX_LISTED)}"
+
+
+def _untested_categories(injections: Sequence[RecordedInjection], leader_role: str | None) -> Iterator[str]:
+    categories = {recorded_fault_traits(injection.fault).category for injection in injections}
+    if None not in categories:  # a fault without a category could belong to any category
+        if categories.isdisjoint(NETWORK_CATEGORIES):
+            yield NETWORK
+        if "crash" not in categories:
+            yield CRASH
+    if leader_role is not None and all(injection.spared(leader_role) for injection in injections):
+        yield LEADER
 
 
 @dataclass

@@ -37,6 +37,8 @@ from pydantic import ValidationError
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.isolation.sql_runs import PARTS
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.diagnosis.acceptance.run import RunAcceptance
 from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
@@ -60,9 +62,8 @@ from rashomon.harness.runs.kept_data import keep_data_if_failed
 from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, saved_statuses, write_results
 from rashomon.harness.runs.simulated_steps import Simulate, SimulatedSteps, simulated_steps
-from rashomon.harness.runs.statements import add_statements
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.by_name import system_of
+from rashomon.harness.systems.by_name import make_system, system_of
 from rashomon.harness.systems.routers import routers_of
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.workload import Workload
@@ -341,3 +342,12 @@ def _execute_in_thread(execution: _Run, interrupt: threading.Event) -> None:
     thread.join()
     if aborted is not None:
         raise aborted
+
+
+def add_statements(spec: RunSpec, checks: Sequence[CheckResult]) -> None:
+    findings = [
+        finding for check in checks if PARTS in check.statistics for finding in (*check.findings, *check.allowed)
+    ]
+    if findings and (client := make_system(spec.system.name).client_interface):
+        for operation in (operation for finding in findings for operation in finding.operations):
+            operation["statements"] = client.statements(spec.system.options, operation)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
+from itertools import pairwise
 from random import Random
 from typing import Any, cast
 
@@ -17,6 +18,8 @@ from rashomon.harness.scenes.generation import (
     DELETE,
     IGNORED_INSERT,
     KINDS,
+    READ,
+    UPSERT,
     Action,
     Scene,
     generate_scene,
@@ -25,7 +28,6 @@ from rashomon.harness.scenes.levels import checked_models
 from rashomon.harness.scenes.player import TransactionFailed
 from rashomon.harness.scenes.proof import build_proof, needed_kinds
 from rashomon.harness.scenes.session import COMMIT
-from rashomon.harness.scenes.shrinking import is_steady, shrink
 from rashomon.harness.scenes.stage import LOCK_TIMEOUT, PlayedScene, SceneStage, Venue
 from rashomon.harness.scenes.statements import SceneTable
 from rashomon.harness.systems.external import ExternalSystem
@@ -37,6 +39,13 @@ _STAGES = 8
 _SCENES_PER_BATCH = 25
 _MAX_HELD_BACK = 3
 _SHARE_BY_MODEL = {SERIALIZABLE: 3, SNAPSHOT_ISOLATION: 1}
+
+_MAX_SECONDS = 20.0
+_TRIAL_PLAYS = 3
+_PLAYS_IF_RARE = 15
+"""Across replicas, a violation depends on the timing of the replication."""
+
+Play = Callable[[Scene], PlayedScene]
 
 
 def find_venue(cluster: RealCluster) -> Venue | None:
@@ -194,3 +203,59 @@ def _length(found: PlayedScene) -> int:
 
 def _has_two_commits(played: PlayedScene) -> bool:
     return sum(transaction.is_certain for transaction in played.observation.transactions) > 1
+
+
+def is_steady(scene: Scene, play: Play) -> bool:
+    """Return whether a scene shows a violation every time. It does not if two statements race for a lock, for example."""
+    return not any(play(scene).is_valid for _ in range(_TRIAL_PLAYS))
+
+
+def shrink(found: PlayedScene, play: Play, must_end: Callable[[], bool]) -> PlayedScene:
+    """Return the simplest violation that was seen before the time was up. Once a scene is steady, it stays so."""
+    deadline = time.monotonic() + _MAX_SECONDS
+
+    def first_violation(scenes: Iterable[Scene], must_be_steady: bool) -> PlayedScene | None:
+        attempts = (play(scene) for scene in scenes if time.monotonic() < deadline and not must_end())
+        violations = (played for played in attempts if not played.is_valid)
+        return next((played for played in violations if not must_be_steady or is_steady(played.scene, play)), None)
+
+    was_steady = False
+    while True:
+        if not was_steady and (steady := first_violation(_similar_orders(found.scene), True)):
+            found = steady
+            was_steady = True
+        simpler = first_violation([*_simpler(found.scene)] * (1 if was_steady else _PLAYS_IF_RARE), was_steady)
+        if simpler is None:
+            return found
+        found = simpler
+
+
+def _similar_orders(scene: Scene) -> Iterator[Scene]:
+    """Yield the scene itself, and then with each action moved before the previous one of another session."""
+    yield scene
+    for index, (first, second) in enumerate(pairwise(scene.actions)):
+        if first.session != second.session:
+            yield scene._replace(actions=[*scene.actions[:index], second, first, *scene.actions[index + 2 :]])
+
+
+def _simpler(scene: Scene) -> Iterator[Scene]:
+    """Yield the scene without a transaction, without a statement, without an initial row, and with a plainer statement."""
+    actions = scene.actions
+    sessions = [action.session for action in actions]
+    for session in set(sessions) if len(set(sessions)) > 1 else ():
+        others = [action for action in actions if action.session != session]
+        # An initial row can take the place of the transaction that creates it.
+        for rows in dict.fromkeys([scene.rows, "x", "y", "xy"]):
+            yield Scene(rows, others)
+    statements = [(index, action) for index, action in enumerate(actions) if action.kind in KINDS]
+    for index, action in statements:
+        if sessions.count(action.session) > 2:
+            yield scene._replace(actions=[*actions[:index], *actions[index + 1 :]])
+    for key in scene.rows:
+        yield scene._replace(rows=scene.rows.replace(key, ""))
+    for index, action in statements:
+        if action.kind not in (READ, UPSERT):
+            # A range read stands for a read of either row, and a write without an effect is a read too.
+            reads = [action._replace(kind=READ, key=key) for key in "xy"]
+            for plain in (*reads, action._replace(kind=UPSERT, value=action.value or "9")):
+                yield scene._replace(actions=[*actions[:index], plain, *actions[index + 1 :]])

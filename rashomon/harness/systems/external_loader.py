@@ -5,9 +5,10 @@ from __future__ import annotations
 import logging
 import os
 import warnings
+from collections.abc import Collection, Iterator
 from functools import lru_cache
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 from pydantic import BeforeValidator, ValidationError, create_model
 
@@ -19,20 +20,25 @@ from rashomon.harness.systems.class_client import ClassClient
 from rashomon.harness.systems.client_class import ClientClass, read_class
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.command.client import CommandClient
+from rashomon.harness.systems.command.description import CommandOperation
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.description import Description, program_without_here, reject_common_errors
+from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.http.client import DescribedHttpClient
+from rashomon.harness.systems.http.description import HttpDescription
 from rashomon.harness.systems.http.document import DescriptionDocument
-from rashomon.harness.systems.ignored_keys import ignored_keys
-from rashomon.harness.systems.queues import queue_options
+from rashomon.harness.systems.http.flows import FlowSettings
+from rashomon.harness.systems.http.operation import HttpOperation
+from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.systems.sql.client import DescribedSqlClient
 from rashomon.harness.systems.sql.description import SqlOptions, option_fields
 from rashomon.harness.systems.start_lines.lines import replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.systems.system import SystemOptions
-from rashomon.harness.yaml_document import Document, DocumentError, explain, read_document
+from rashomon.harness.text import no_effect
+from rashomon.harness.yaml_document import Document, DocumentError, KeyPath, explain, read_document
 from rashomon.node.registry import UnknownName
 from rashomon.secrets.set_up import STORED_SECRET, export_secrets, key_with_secret, learn_description
 
@@ -50,6 +56,11 @@ _COPIED_FROM_DESCRIPTION = (
     "search_options",
 )
 """The class attributes of a system that have the same name and value in its description."""
+
+_OWN_VARIABLES = ("ME", "REPLICAS", "COUNT", "MEMBERS", "STATE", "HERE", "PYTHON")
+"""The variables of scripts that take precedence over an option with the same name."""
+
+_FUNCTIONS = ("enqueue", "dequeue")
 
 
 class BadDescription(UnknownName, BadInput):
@@ -250,3 +261,103 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     system: type[ComposeSystem] = type(path.stem, (ComposeSystem,), members)
     system.replicas = system().preview().replica_count
     return system
+
+
+class IgnoredKey(NamedTuple):
+    """A key of a description that has no effect."""
+
+    place: KeyPath
+    reason: str
+    """The rest of the sentence "`key` has no effect", including what to do."""
+
+    def __str__(self) -> str:
+        return no_effect(".".join(map(str, self.place)), self.reason)
+
+
+def ignored_keys(description: Description) -> Iterator[IgnoredKey]:
+    """Yield each key that the description sets in vain."""
+    for key in ("prepare", "user") if description.kinds else ():
+        if getattr(description, key) and all(getattr(kind, key) for kind in description.kinds.values()):
+            yield IgnoredKey((key,), f"because every kind has its own `{key}`: remove it")
+    if description.levels and "isolation" not in description.options and not description.sql:
+        yield IgnoredKey(("levels",), "without the option `isolation`: add that to `options`, or remove it")
+    if description.cache_seconds and not description.converges:
+        yield IgnoredKey(("cache_seconds",), "with `converges: false`: remove one of the two")
+    yield from _ignored_options(description)
+    if description.http is not None:
+        yield from _ignored_in_http(description.http)
+
+
+def _ignored_options(description: Description) -> Iterator[IgnoredKey]:
+    """Yield the options that reach nothing. Whether a program or a client class reads an option cannot be known."""
+    http = description.http
+    used = (
+        placeholders_in(http.headers).union(*(request.placeholders for request in http.requests())) if http else set()
+    )
+    for name in description.options:
+        if name in used or name == "isolation":
+            continue
+        if http and description.addresses:
+            yield IgnoredKey(("options", name), f"because no request has the placeholder {{{name}}}: remove it")
+        elif name in _OWN_VARIABLES and (description.run or description.kinds):
+            yield IgnoredKey(("options", name), f"on scripts, because Rashomon sets ${name} itself: rename it")
+
+
+def _ignored_in_http(http: HttpDescription) -> Iterator[IgnoredKey]:
+    if http.values != "json" and not http.operations:
+        yield IgnoredKey(("http", "values"), "without `operations`: remove it")
+    yield from _ignored_logins(http)
+    for name, flow in http.flows.items():
+        yield from _ignored_in_flow(flow, ("http", "flows", name))
+    if http.recording is not None:
+        yield from _ignored_in_flow(http.recording, ("http", "recording"))
+
+
+def _ignored_logins(http: HttpDescription) -> Iterator[IgnoredKey]:
+    steps = [step for flow in http.flows.values() for _, step in flow.steps() if isinstance(step, HttpRequest)]
+    users = {request.user for request in (*http.operation_requests, *steps)}
+    for number, step in enumerate(http.login):
+        if step.user not in users:
+            sender = f"has `as: {step.user}`" if step.user else "is without `as`"
+            reason = f"because no request in `operations` or `flows` {sender}: remove this step"
+            yield IgnoredKey(("http", "login", number), reason)
+
+
+def _ignored_in_flow(flow: FlowSettings, place: KeyPath) -> Iterator[IgnoredKey]:
+    for number, finding in enumerate(flow.accept):
+        if finding.by and finding.pairs:
+            yield IgnoredKey((*place, "accept", number, "by"), "next to `pairs`, since a race has no fault: remove it")
+
+
+def queue_options(description: Description, methods: Collection[str] | None, document: Document) -> dict[str, bool]:
+    """Return the options that differ from their defaults. Raises `BadInput` if the queue cannot be tested."""
+    if "delivery" in description.model_fields_set and methods is not None and "dequeue" not in methods:
+        raise document.error("`delivery` is only for a system with `enqueue` and `dequeue`: remove it", ("delivery",))
+    options = {
+        "at_least_once": description.delivery == "at-least-once",
+        "single_queue": _has_single_queue(description, document),
+    }
+    return {name: is_set for name, is_set in options.items() if is_set}
+
+
+def _has_single_queue(description: Description, document: Document) -> bool:
+    section = description.http or description.command
+    if section is None or not all(f in section.operations for f in _FUNCTIONS):
+        return False
+    keyless = [f for f in _FUNCTIONS if not _sends_key(section.operations[f])]
+    if not keyless:
+        return False
+    place = ("http" if description.http else "command", "operations", keyless[0])
+    if len(keyless) == 1:
+        raise document.error(
+            f"{keyless[0]!r} has no {{key}}: name the queue with it in both operations, or in neither", place
+        )
+    if description.addresses:
+        sentence = "a test would consume the messages of an existing queue: write {key} for the name of the queue"
+        raise document.error(sentence, place)
+    return True
+
+
+def _sends_key(operation: HttpOperation | CommandOperation) -> bool:
+    body = operation.body if isinstance(operation, HttpOperation) else None
+    return "key" in operation.placeholders | placeholders_in(body)

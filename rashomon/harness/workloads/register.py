@@ -24,9 +24,21 @@ write.
 operations on busy keys therefore go to keys that only one client writes. The others go to the group's shared key.
 
 **Deletes and single writes.** With the option `delete`, clients also write, read and delete private keys,
-`k<client>.d<number>` (see `deleted_keys.py`). With `single_write`, they write keys that are never changed again,
+`k<client>.d<number>` (see below). With `single_write`, they write keys that are never changed again,
 `k<client>.w<number>`. With `single_overwrite`, they write a key twice, read it, and leave it alone: `k<client>.o<number>`. The
 final reads have to read all these keys on every replica, so only the first 20 clients use them.
+
+This module also schedules the operations on the keys that the `register` workload deletes.
+
+A client's operations are divided into cycles. The first operation of a cycle writes a new key. The last two read a key and
+delete it::
+
+    cycle 0                       cycle 1                       cycle 2
+    write d0 ... read, delete d0  write d1 ... read, delete d1  write d2 ... (d2 is deleted some cycles later)
+
+A client thus nearly always has a key that was written before the next fault, and will be deleted during it. The read shows
+that the deleting replica had the value. Each key has one write, one delete and one client, so it is cheap to check however many
+operations time out, and no later write hides its return.
 """
 
 from __future__ import annotations
@@ -35,7 +47,7 @@ import math
 import sys
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
@@ -44,7 +56,6 @@ from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
 from rashomon.harness.history.ballast import is_ballast_key
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.spec.explore import MAX_BALLAST_MIB
-from rashomon.harness.workloads.deleted_keys import DeletionStep, deletion_step
 from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedWorkload, StoredValueOptions
 from rashomon.harness.workloads.odd_values import look_alike, near_value
 from rashomon.harness.workloads.pacing import client_of
@@ -69,6 +80,14 @@ _PRIVATE_SHARE = 0.5
 _MAX_CLIENTS_WITH_OWN_KEYS = 20
 _OVERWRITE_STEPS = 3
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
+
+_STEPS = 3
+_MAX_BEFORE_FIRST_DELETE = 14
+"""The number of other operations in the first cycle is limited, so that even rare deletes begin before the first fault."""
+_LATE_EVERY = 3
+"""One in this many keys is deleted in a later cycle, when its value may have reached a snapshot."""
+_DELAYS = (1, 3, 10)
+"""The delays of such deletes, in multiples of `_LATE_EVERY` cycles. Each client has one delay."""
 
 
 class RegisterOptions(StoredValueOptions):
@@ -338,3 +357,25 @@ class Register(KeyedWorkload):
     def planned_part(self, operation: Operation) -> Any:
         f, key, value = operation["f"], operation["key"], operation["value"]
         return (key, None) if f == "read" else (key, value[1] if f == "cas" else value)
+
+
+class DeletionStep(NamedTuple):
+    f: str
+    cycle: int
+    """The cycle in which the key is written."""
+
+
+def deletion_step(seed: int, client: int, number: int, other_operations: int) -> DeletionStep | None:
+    """Return the step that is operation `number` of a client, or None if that is one of a cycle's `other_operations`."""
+    length = _STEPS + other_operations
+    # The first cycle is shortened, so that deletes begin early and clients do not delete in step with each other.
+    skippable = min(other_operations, _MAX_BEFORE_FIRST_DELETE)
+    skipped = other_operations - skippable + int(random_share_for(seed, "first delete", client) * (skippable + 1))
+    cycle, position = divmod(number + skipped, length) if number else (0, 0)
+    if position == 0:
+        return DeletionStep("write", cycle)
+    if cycle % _LATE_EVERY == _LATE_EVERY - 1:
+        cycle -= _LATE_EVERY * _DELAYS[(seed + client) % len(_DELAYS)]
+    if position < length - 2 or cycle < 0:
+        return None
+    return DeletionStep("read" if position == length - 2 else DELETE, cycle)

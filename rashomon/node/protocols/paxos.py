@@ -70,6 +70,7 @@ docs/course/paxos.md.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass, field
 from typing import Any
 
 from pydantic import Field
@@ -78,11 +79,6 @@ from rashomon.node.machine import Machine
 from rashomon.node.observations import Exclusive
 from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status, replica_number
-from rashomon.node.protocols.paxos_state import Agreement as Agreement
-from rashomon.node.protocols.paxos_state import Command as Command
-from rashomon.node.protocols.paxos_state import Number as Number
-from rashomon.node.protocols.paxos_state import Proposal as Proposal
-from rashomon.node.protocols.paxos_state import UndecidedRequest
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits
 
@@ -93,6 +89,13 @@ MAX_DOUBLINGS = 3
 NEVER_BACK = "the number promised for a key never goes back"
 ONE_VALUE = "a key has one value, which a majority has accepted under one number"
 OWN_NUMBER = "a proposal number belongs to one incarnation of one replica"
+
+Number = tuple[int, int]
+"""A proposal number: a counter, followed by the number of the proposing replica."""
+Command = list[Any]
+"""The value that Paxos agrees on: a client's request, as `[client, sequence, operation]`."""
+
+NO_NUMBER: Number = (0, 0)
 
 
 class PaxosOptions(ProtocolOptions):
@@ -480,3 +483,47 @@ def _number(value: Any) -> Number:
 
 def _describe(number: Number) -> str:
     return f"number {number[0]}.{number[1]}"
+
+
+@dataclass
+class Proposal:
+    """A proposal that this replica has started and not yet finished."""
+
+    my_n: Number
+    readers: set[int]
+    """The tokens of the reads that were waiting when the proposal began. Only these reads may be told that no value is
+    chosen.
+    """
+    promises: dict[str, tuple[Number, Command | None]] = field(default_factory=dict)
+    value: Command | None = None
+    """The proposed value, or None until a majority has responded with `prepare-ok`."""
+    accepted_by: set[str] = field(default_factory=set)
+
+
+@dataclass
+class UndecidedRequest:
+    """A client's request that is waiting for a value to be chosen for its key."""
+
+    since: float
+    request: Request
+
+
+@dataclass
+class Agreement:
+    """This replica's acceptor and proposer state for a key that is not decided yet."""
+
+    n_h: Number = NO_NUMBER
+    n_a: Number = NO_NUMBER
+    v_a: Command | None = None
+    # In memory only.
+    proposal: Proposal | None = None
+    waiting: list[UndecidedRequest] = field(default_factory=list)
+    seen: Number = NO_NUMBER
+    """The highest proposal number that an acceptor has reported in a rejection."""
+    rejections: int = 0
+    timeouts: int = 0
+    """The number of proposals that have timed out, capped at `MAX_DOUBLINGS`. Each doubles the time limit of later
+    proposals. It stays 0 without the option `back_off`.
+    """
+    is_due: bool = False
+    """Whether a timer is set that will start a new proposal for this key."""

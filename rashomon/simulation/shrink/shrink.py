@@ -13,16 +13,21 @@ The `Shrinker` for the run's kind of subject shrinks a single run. If the result
 with the same finding are shrunk instead.
 
 Every simulation and check stops when the time is up or the user interrupts.
+
+This module also keeps the assertions of a system description from failing for another reason in a shrunk run.
+
+An assertion such as "some orders exist" fails for a correct system once its operations are removed.
 """
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import FIRST_COMPLETED, wait
 from dataclasses import dataclass, replace
 from functools import partial
 
+from rashomon.harness.checkers.run.assertions import Assertions, failed_assertions
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
 from rashomon.harness.spec.run import RunSpec
@@ -39,7 +44,6 @@ from rashomon.simulation.explore.subject_kinds import (
     SubjectKind,
     subject_kind,
 )
-from rashomon.simulation.shrink.assertions import keep_one_assertion
 from rashomon.simulation.shrink.budget import EXTRA_SECONDS, ShrinkBudget
 from rashomon.simulation.shrink.passes import END_OF_ORIGINAL_RUN, Shrinker
 from rashomon.simulation.shrink.plans import PlanShrinker
@@ -330,3 +334,28 @@ def _keeps_setup(shrinker_class: type[Shrinker], kind: FindingKind) -> bool:
 
 def _weight(size: RunSize) -> tuple[bool, int]:
     return not size.is_small, size.operations + 2 * size.faults + size.messages
+
+
+def keep_one_assertion(
+    spec: RunSpec, simulated: SimulationResult, kind: FindingKind, deadline: threading.Event
+) -> tuple[RunSpec, bool]:
+    """Remove all assertions from a scenario, except the one that failed if that is the finding to keep.
+
+    Also return whether all operations have to stay, because the assertion fails in a run without operations too.
+    """
+    if not spec.checks.assertions or spec.scenario is None:
+        return spec, False
+    if kind.checker != Assertions.name:
+        return _with_assertions(spec, []), False
+    failed = failed_assertions(simulated.events) or spec.checks.assertions
+    scenario = spec.scenario.model_copy(update={"operations": [], "faults": []})
+    empty = _with_assertions(spec, failed).model_copy(update={"scenario": scenario})
+    always_failing = failed_assertions(simulate(empty, statuses=False, interrupt=deadline).events)
+    name = min(failed, key=lambda name: name in always_failing)
+    return _with_assertions(spec, [name]), name in always_failing or deadline.is_set()
+
+
+def _with_assertions(spec: RunSpec, names: Sequence[str]) -> RunSpec:
+    checkers = [name for name in spec.checks.checkers if names or name != Assertions.name]
+    checks = spec.checks.model_copy(update={"assertions": list(names), "checkers": checkers})
+    return spec.model_copy(update={"checks": checks})

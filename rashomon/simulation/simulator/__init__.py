@@ -19,7 +19,6 @@ Each module imports only modules that are listed below it.
     runtime         resumes the tasks of the clients and the nemesis on virtual time
     cluster         creates a protocol's replicas; faults kill, pause and measure them through it
     base_cluster    the part of a cluster that protocols and programs share
-    requests        carries a client's request to a replica, and times it out
     replica         hosts one protocol: mailbox, timers, syncs, and the effects of a crash
     isolated_copy   asks a copy of a replica how it would respond if it were cut off
     world           the parts that all replicas share: event loop, network, trace, and the invariant monitor

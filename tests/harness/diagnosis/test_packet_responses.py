@@ -3,7 +3,7 @@
 import pytest
 
 from rashomon.harness.diagnosis.explanation.packets.excerpts import response_to
-from rashomon.harness.diagnosis.explanation.packets.responses import Response
+from rashomon.harness.diagnosis.explanation.packets.recorded_run import Response
 from rashomon.harness.history.operations import HistoryOperation
 from tests.support.packet_runs import streams
 

@@ -3,7 +3,7 @@
 import pytest
 
 from rashomon.harness.checkers.result import Finding, MessageExplanation, Omission
-from rashomon.harness.diagnosis.fault_suspects import FaultSuspects
+from rashomon.harness.diagnosis.record import FaultSuspects
 from tests.support.timed_trace import fault, ns
 
 ALL = ("n1", "n2", "n3")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from rashomon.harness.crash_points import PassedPoint
-from rashomon.harness.engine.point_order import PointOrder
+from rashomon.harness.engine.point_triggers import PointOrder
 
 LOG = ["write log", "sync log"]
 SNAPSHOT = ["create new", "write new", "rename new", "delete old"]

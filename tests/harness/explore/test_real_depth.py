@@ -10,7 +10,7 @@ from pydantic import TypeAdapter
 
 from rashomon.cli.output.real_coverage import describe_changed_values, describe_left_out
 from rashomon.harness.explore.real.candidates import smaller_versions
-from rashomon.harness.explore.real.load import is_overwhelmed
+from rashomon.harness.explore.real.outcomes import is_overwhelmed
 from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING, Acceptance, learn_acceptance
 from rashomon.harness.history.operations import HistoryOperation

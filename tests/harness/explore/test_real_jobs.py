@@ -18,7 +18,7 @@ from rashomon.harness.explore.capacity import Capacity
 from rashomon.harness.explore.executor import RemoteCallFailed, WorkersLost
 from rashomon.harness.explore.real import runner
 from rashomon.harness.explore.real.execution import RunReport
-from rashomon.harness.explore.real.remote import RemoteSystem
+from rashomon.harness.explore.real.machines import RemoteSystem
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.runs.archive import pack_run

@@ -12,7 +12,7 @@ from rashomon.harness.checkers.guarantees import TRANSACTIONS_ISOLATED
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.resume import new_state
-from rashomon.harness.explore.real.scene_runs import scene_trials
+from rashomon.harness.explore.real.runner import scene_trials
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.scenes.levels import OVERTIME_FACTOR
 from tests.support.search_runs import capable_machine, damage, subjects_of, violation  # noqa: F401

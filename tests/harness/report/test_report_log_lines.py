@@ -14,7 +14,7 @@ from rashomon.harness.diagnosis.log_lines import read_log_lines
 from rashomon.harness.engine.monitor import Sample, append_samples, log_samples, sample_log_sizes
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report import write_report
-from rashomon.harness.report.log_entries import Entry, merge_with_events
+from rashomon.harness.report.page import Entry, merge_with_events
 from rashomon.harness.systems.log_text import readable
 from rashomon.harness.workloads.client_process import Wait
 from tests.support.snapshots import wording

@@ -7,8 +7,8 @@ import subprocess
 import pytest
 
 from rashomon.harness.in_runner import INSTALL
+from rashomon.harness.runner.container import _requirements
 from rashomon.harness.runner.image import host_constraints, install_commands
-from rashomon.harness.runner.needs import _requirements
 
 
 @pytest.fixture

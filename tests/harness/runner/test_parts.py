@@ -8,7 +8,7 @@ import pytest
 
 from rashomon.harness.clusters.hosts.docker.compose_project import with_engine_paths
 from rashomon.harness.clusters.placement import compose_placement
-from rashomon.harness.runner.needs import Needs
+from rashomon.harness.runner.container import Needs
 from rashomon.harness.systems.by_name import make_system
 
 FILES = {

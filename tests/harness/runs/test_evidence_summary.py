@@ -9,7 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.events import Event
-from rashomon.harness.runs.evidence_summary import (
+from rashomon.harness.runs.results import (
     CRASH,
     LEADER,
     NETWORK,

@@ -15,7 +15,7 @@ from rashomon.faults.processes import Kill
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import fault_traits, recorded_fault_traits
-from rashomon.harness.runs.evidence_summary import CRASH, NETWORK, summarize_evidence
+from rashomon.harness.runs.results import CRASH, NETWORK, summarize_evidence
 from rashomon.harness.spec.run import FaultStream, RunSpec, ScenarioFault
 from rashomon.harness.workloads.register import Register
 from rashomon.node.protocols import protocol_traits

@@ -15,7 +15,7 @@ from rashomon.simulation.generate.programs import learn_from_trial
 from rashomon.simulation.generate.run import generate_run
 from rashomon.simulation.shrink.shrink import shrink
 from rashomon.simulation.shrink.to_scenario import as_scenario
-from rashomon.simulation.simulator.programs.elections import ElectionObserver
+from rashomon.simulation.simulator.programs.planned_run import ElectionObserver
 from rashomon.simulation.simulator.run import simulate
 from tests.simulation.explore.test_programs import NO_TIME_LIMIT, case_of
 from tests.simulation.simulator.programs.support import needs_tracer

@@ -14,7 +14,7 @@ Like Elle, it builds Adya's dependency graph and looks for the cycles that each 
     lost_writes                                     find lost writes, independently of the level
     level_checker, proofs, sentences, report        compute the verdict and its proof
     findings                                        build the findings
-    excerpts, witnesses                             find the transactions that make a proof self-contained
+    witnesses                                       find the transactions that make a proof self-contained
     of_runs                                         the checker class for runs
     durability                                      compare the acknowledged writes of a run with its final reads
 """

@@ -2,7 +2,6 @@
 
     disruptions.py    the takeovers, crashes and power losses that may lose the latest writes
     misses.py         every acknowledged change that an operation has missed
-    past_states.py    whether a read of a set or a list is merely stale
     revision.py       the history without the misses that an entry accepts
     entries.py        compares a `Behavior` with the entries, and words the narrowest entry for it
     run.py            what the checkers and the final reads of a run call

@@ -26,10 +26,9 @@ from rashomon.harness.diagnosis.acceptance.misses import (
     register_cells,
     steps_of,
 )
-from rashomon.harness.diagnosis.acceptance.past_states import PastStates
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 from rashomon.harness.spec.accept import AcceptEntry
 
@@ -345,3 +344,38 @@ class Revision:
 
 def _only_reads(operation: HistoryOperation) -> bool:
     return operation.result is False or all(f in ("r", "contains") for f, *_ in steps_of(operation))
+
+
+class PastStates:
+    def __init__(self, operations: Sequence[HistoryOperation], last_reads: Iterable[HistoryOperation]) -> None:
+        self._first_writers = {added: writer for writer in reversed(operations) for added in _additions(writer)}
+        lists = {key for operation in operations for f, key, *_ in steps_of(operation) if f == "append"}
+        at_end = sorted((read for last in last_reads for read in _reads(last)), key=lambda read: len(read[1]))
+        self._final_lists = {key: elements for key, elements in at_end if key in lists}
+
+    def has_only_written_elements(self, operation: HistoryOperation) -> bool:
+        return all(writer and writer.began < end_of(operation) for writer in self._writers_seen_by(operation))
+
+    def explain(self, operation: HistoryOperation) -> bool:
+        """Return whether each list is a prefix of the final one, and each transaction is seen entirely or not at all."""
+        reads = list(_reads(operation))
+        for key, elements in reads:
+            final = self._final_lists.get(key, [])
+            kept = list(filter(set(final).__contains__, elements))
+            if len({*elements}) < len(elements) or kept != final[: len(kept)]:
+                return False
+        writers = filter(None, self._writers_seen_by(operation))
+        due = {added for writer in writers for added in _additions(writer)}
+        is_whole = all({element for own, element in due if own == key} <= {*elements} for key, elements in reads)
+        return is_whole and self.has_only_written_elements(operation)
+
+    def _writers_seen_by(self, operation: HistoryOperation) -> set[HistoryOperation | None]:
+        return {self._first_writers.get((key, element)) for key, elements in _reads(operation) for element in elements}
+
+
+def _additions(operation: HistoryOperation) -> Iterator[tuple[str, Hashable]]:
+    return ((key, canonical(value)) for f, key, value, *_ in steps_of(operation) if f in ("add", "append"))
+
+
+def _reads(operation: HistoryOperation) -> Iterator[tuple[str, list[Hashable]]]:
+    return ((key, list(map(canonical, value or ()))) for f, key, value, *_ in steps_of(operation) if f == "r")

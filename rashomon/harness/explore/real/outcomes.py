@@ -21,7 +21,6 @@ from rashomon.harness.diagnosis.explanation.request_steps import attribute_findi
 from rashomon.harness.diagnosis.fault_kinds import kinds_of_faults, planned_kinds
 from rashomon.harness.explore.real.allowances import needed_allowances
 from rashomon.harness.explore.real.flow_search import flow_search_class
-from rashomon.harness.explore.real.load import is_overwhelmed
 from rashomon.harness.explore.real.point_suspects import suspects_of
 from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -29,7 +28,8 @@ from rashomon.harness.explore.real.values import learn_acceptance
 from rashomon.harness.history.ballast import BallastRecord, is_ballast_key
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.flow_trials import FindingKey
-from rashomon.harness.history.operations import pair_events
+from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.history.request_steps import find_steps
 from rashomon.harness.outcome import run_set_aside
@@ -41,6 +41,8 @@ from rashomon.harness.workloads import WORKLOADS
 
 _MAY_BE_EVICTED = "Only ballast was lost. If the store evicts data by design, set `explore: {ballast_mib: 0}`."
 _MAY_BE_LATE = "The run was interrupted before the replicas had time to recover, so what seems lost may only be late."
+
+_MAX_SLOW_SHARE = 1 / 3
 
 
 def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence[FindingKey]) -> RunOutcome:
@@ -206,3 +208,23 @@ def discount_own_clients(outcome: RunOutcome) -> RunOutcome:
 def crash_in_value_test(outcome: RunOutcome) -> RunOutcome | None:
     """Return the violation in a test of values, or None. Unlike a stall, a crash is not due to its short recovery time."""
     return replace(outcome, anomalies=[CRASHED]) if CRASHED in outcome.anomalies else None
+
+
+def is_overwhelmed(writes: Sequence[HistoryOperation], first_fault_ns: int, timeout_seconds: float) -> bool:
+    """Return whether many writes took more than half their timeout before the first fault, at every replica that takes writes.
+
+    A quick rejection, such as that of a follower, is neither fast nor slow.
+    """
+    limit_ns = timeout_seconds * 1e9 / 2
+    fast, slow = Counter[str | None](), Counter[str | None]()
+    for write in writes:
+        if write.return_ns is None:
+            error = OperationError.parse(write.error or "")
+            is_slow = error.is_timeout or error.was_abandoned
+        else:
+            is_slow = write.return_ns - write.call_ns > limit_ns
+        if write.call_ns + limit_ns < first_fault_ns:
+            slow[write.replica] += is_slow
+            fast[write.replica] += write.type == "ok" and not is_slow
+    total = fast + slow
+    return bool(total) and all(slow[replica] > _MAX_SLOW_SHARE * count for replica, count in total.items())

@@ -2,6 +2,16 @@
 
 The *first pass* lasts until every pattern has been tried. A pattern whose run had no verdict, or missed its chance to see a
 first stale read, is repeated once. Randomized runs follow.
+
+This module also adds an opening run for each kind of fault under which no replica has had to catch up yet.
+
+The opening hits the leader, and a system without failover takes no writes meanwhile. These runs hit a follower instead, or
+each replica in turn if the leader is unknown. They fill the row "replicas recover" of the consistency report. If the
+leader is unknown, they also make sure that it is hit.
+
+This module also adds a run for each kind of fault under which a guarantee has held on thin evidence.
+
+The run repeats a fault pattern of that kind, but lets the clients work for longer before its first fault.
 """
 
 from __future__ import annotations
@@ -12,19 +22,37 @@ from collections.abc import Collection, Hashable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, takewhile, zip_longest
 
-from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER
+from rashomon.harness.diagnosis.cell_evidence import SPARED_LEADER, faults_in_plural, needs_more_work
+from rashomon.harness.diagnosis.held_rules import REACHED_DATA
 from rashomon.harness.explore.real.ballast_runs import ballast_trials
-from rashomon.harness.explore.real.catch_up import catch_up_trials
+from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.playbook import BALLAST_RUN, PATTERNS
-from rashomon.harness.explore.real.stages import completed_patterns, with_later_patterns
+from rashomon.harness.explore.real.playbook import (
+    BALLAST_RUN,
+    CATCH_UP_RUNS,
+    PATTERNS,
+    FaultPattern,
+    Faults,
+    longest_seconds,
+)
+from rashomon.harness.explore.real.stages import (
+    completed_patterns,
+    has_plain_schedule,
+    with_later_patterns,
+    with_longer_start,
+)
 from rashomon.harness.explore.real.state import Purpose, SearchState
-from rashomon.harness.explore.real.thin_cells import strengthening_trials
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
+from rashomon.harness.history.counts import LEADER_HITS, MISSED_WRITES
+from rashomon.harness.run_result import RunGuarantees
+from rashomon.harness.systems.routers import members_behind_routers
 
 _MAX_VALUE_TESTS = 2
 _MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their pattern already has a finding
+
+_EXTRA_SECONDS = 8
 
 
 class PatternSearch:
@@ -247,3 +275,90 @@ def _is_long_outage(trial: Trial) -> bool:
 def has_only_stale_reads(trial: Trial, outcome: RunOutcome) -> bool:
     """Return whether a violation is so mild that the same workload and faults may still reveal a worse one."""
     return {damage.guarantee for damage in damage_of(trial, outcome)} == {READS_CURRENT}
+
+
+def catch_up_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Trial]:
+    """Yield the remaining runs for the system with the index `subject`."""
+    results = [run.guarantees for run in state.runs if run.subject == subject and run.guarantees]
+    for kind, run in CATCH_UP_RUNS.items():
+        has_leader = "leader" not in plan.missing_roles
+        is_needed = _needs_follower(results, kind) or (not has_leader and _may_have_spared_leader(results, kind))
+        if f"{subject} {run.name}" in state.runs_by_shape or not is_needed:
+            continue
+        stages = run.stages if has_leader else _in_turn(run.stages[-1], _replicas_of(plan))
+        name = run.name if has_leader else run.name_without_leader
+        if choice := plan.with_pattern(name, _as_pattern(stages)):
+            yield Trial("shape", subject, choice, run.name, is_first_pass=True, is_opening=True)
+
+
+def _needs_follower(results: Sequence[RunGuarantees], kind: str) -> bool:
+    """Return whether no replica has had to catch up, and a run has shown that this takes another target."""
+    cell = (REPLICAS_RECOVER, kind)
+    tests = [test for result in results for test in result.tests if (test.guarantee, test.faults) == cell]
+    missed = [test for result in results for test in result.missed if (test.guarantee, test.faults) == cell]
+    damage = [item for result in results for item in result.damage if item.guarantee == REPLICAS_RECOVER]
+    decided = (test.met for test in tests if test.outcome != "unknown")
+    if any(not (met and met.is_zero(MISSED_WRITES)) for met in decided) or any(kind in item.faults for item in damage):
+        return False
+    reasons = {test.reason for test in tests} | {test.reason for test in missed}
+    has_zero = any(kind in result.met and result.met[kind].is_zero(MISSED_WRITES) for result in results)
+    return has_zero or not reasons.isdisjoint((MISSED_WRITES, REACHED_DATA.name))
+
+
+def _may_have_spared_leader(results: Sequence[RunGuarantees], kind: str) -> bool:
+    """Return whether a guarantee has held only in runs that did not hit each replica."""
+    held = [test for result in results for test in result.tests if test.faults == kind and test.outcome == "held"]
+    spared = {test.guarantee for test in held if test.met and SPARED_LEADER.limits(test.guarantee, kind, test.met)}
+    return bool(spared - {test.guarantee for test in held if test.met and test.met[LEADER_HITS]})
+
+
+def _replicas_of(plan: Plan) -> Sequence[str]:
+    case = plan.subject.case(plan.without_faults(plan.subject.first_workload))
+    return members_behind_routers(plan.subject.system, case)
+
+
+def _in_turn(stage: Faults, replicas: Sequence[str]) -> list[Faults]:
+    return [{fault: {**options, "target": replica} for fault, options in stage.items()} for replica in replicas]
+
+
+def _as_pattern(stages: Sequence[Faults]) -> FaultPattern:
+    first, *later = stages
+    faults = {
+        fault: {name: value for name, value in options.items() if name != "for_seconds"}
+        for fault, options in first.items()
+    }
+    return FaultPattern(faults, longest_seconds(first), later)
+
+
+def strengthening_trials(plan: Plan, state: SearchState, subject: int, planned: Sequence[Trial]) -> Iterator[Trial]:
+    """Yield the remaining runs for the system with the index `subject`. `planned` is its first pass."""
+    table = table_of_search(state, subject, "")
+    for row in table.rows if table else ():
+        for cell in row.cells:
+            name = f"{faults_in_plural(cell.faults)} after more operations"
+            if f"{subject} {name}" in state.runs_by_shape or cell.met is None:
+                continue
+            if not needs_more_work(row.guarantee, cell.faults, cell.met):
+                continue
+            earned = _patterns_that_held(state, subject, row.guarantee, cell.faults)
+            similar = (
+                trial for trial in planned if has_plain_schedule(trial) and cell.faults in trial.choice.fault_kinds
+            )
+            for trial in sorted(similar, key=lambda trial: trial.words not in earned):
+                choice = with_longer_start(trial.choice, _EXTRA_SECONDS)
+                is_possible = choice.seconds <= plan.subject.max_seconds and not plan.subject.why_impossible(choice)
+                if is_possible and trial.pattern_key not in state.shapes_with_findings:
+                    yield Trial("shape", subject, replace(choice, seed=choice.seed + 1), name, is_first_pass=True)
+                    break
+
+
+def _patterns_that_held(state: SearchState, subject: int, guarantee: str, kind: str) -> set[str]:
+    return {
+        pattern
+        for run in state.runs
+        if run.subject == subject and run.guarantees
+        if any(
+            (test.guarantee, test.faults, test.outcome) == (guarantee, kind, "held") for test in run.guarantees.tests
+        )
+        for pattern in run.patterns
+    }

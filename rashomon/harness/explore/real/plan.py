@@ -176,7 +176,7 @@ class Plan:
     def first_pass(self, workloads: Sequence[str]) -> list[GeneratedRun]:
         """Return runs that try every fault pattern as soon as possible.
 
-        The opening fills the consistency report, together with `catch_up.py`. Then the workloads take turns, but a pattern
+        The opening fills the consistency report, together with `CatchUpRun`. Then the workloads take turns, but a pattern
         that varies the values is run with each workload that can write them. If the campaign has limits, every third run has
         them, as in `generate`. After the opening, crashes overlap with maintenance. The other patterns first run without it,
         because a transfer of leadership would move their target.

@@ -194,7 +194,7 @@ first_of_their_kind: [all are restarted, all lose power, the leader is paused]
 # These patterns follow in a system with several replicas. No replica misses a write while all are down.
 single_outages: [the leader is killed, the leader loses power, a follower is isolated silently]
 
-# The runs of `catch_up.py`, by kind of fault. The keys are the fields of `CatchUpRun`.
+# The runs in which a replica has to catch up, by kind of fault. The keys are the fields of `CatchUpRun`.
 catch_up_runs:
   network:
     name: a follower is isolated

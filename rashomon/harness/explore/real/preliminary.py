@@ -1,6 +1,6 @@
 """Lets the preliminary tests of a search share one cluster, which is replaced after any doubt.
 
-They are the client's check, the first try of each further workload, the tests of values, `first_measurement.py`, and the run
+They are the client's check, the first try of each further workload, the tests of values, the first measurement, and the run
 that `loaded_files.py` watches. The last two come last, because they have faults.
 """
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import math
+import secrets
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -30,7 +32,6 @@ from rashomon.harness.explore.real.choice import Load
 from rashomon.harness.explore.real.display import SearchDisplay
 from rashomon.harness.explore.real.execution import RunRequest, execute
 from rashomon.harness.explore.real.findings import damage_of, known_damage, new_damage
-from rashomon.harness.explore.real.first_measurement import can_be_measured, measure
 from rashomon.harness.explore.real.loaded_files import (
     OBSERVED_SECONDS,
     directory_to_observe,
@@ -45,9 +46,10 @@ from rashomon.harness.explore.real.outcomes import (
     outcome_of,
 )
 from rashomon.harness.explore.real.pattern_search import with_verdict
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
 from rashomon.harness.explore.real.preliminary import SLOW_START_SECONDS, PreliminaryCluster
 from rashomon.harness.explore.real.resume import save_state
-from rashomon.harness.explore.real.scene_runs import scene_trials
 from rashomon.harness.explore.real.schedule import is_ballast_due, is_ending
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
@@ -55,10 +57,18 @@ from rashomon.harness.explore.real.time_limit import TimeLimit, is_repeat
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.worker_processes import WorkerProcesses
 from rashomon.harness.extensions import FLOWS_EXTENSION, load_part
+from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.response_forms import as_flow_yaml
+from rashomon.harness.history.scenes import SCENE_SECONDS
 from rashomon.harness.runs.directories import make_results_directory, make_run_directory
-from rashomon.harness.systems.measured import FAILOVER_LIMIT_SECONDS
-from rashomon.harness.workloads import stated_options
+from rashomon.harness.runs.measurement import Measurement, NotServing, write_function
+from rashomon.harness.runs.real import CreateCluster, create_cluster
+from rashomon.harness.scenes.levels import OVERTIME_FACTOR, required_levels
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.harness.systems.measured import FAILOVER_LIMIT_SECONDS, Measured
+from rashomon.harness.workloads import WORKLOADS, stated_options
 
 _MAX_CONSECUTIVE_FAILURES = 3
 _MAX_CLUSTERS_PER_CORE = 4
@@ -73,6 +83,14 @@ _SHARE_FOR_RECORDED_TRIALS = 0.96
 """A recording often needs all the time. The rest is for checking its many trials, so that the verdict is not late."""
 _LAST_READS_SECONDS = 6.0
 """How long before the end of the time a run stops waiting for missing data."""
+
+_log = logging.getLogger(__name__)
+
+_SHARE = 0.1
+_MIN_MINUTES = 1
+_SECONDS_PER_RUN = 15
+"""What a run is worth if the budget is a number of runs."""
+_MAX_SECONDS = 3600
 
 
 @dataclass
@@ -476,3 +494,79 @@ class SearchRunner:
             minutes_left = self.budget.minutes and self._seconds_left / 60
             clusters = self._machines.expected_clusters()
             self.display.estimate(ExplorationBudget(runs_left, minutes_left), clusters)
+
+
+def can_be_measured(plan: Plan) -> bool:
+    """Return whether a system may have a failover that the search can cause, and that a probe can see."""
+    subject = plan.subject
+    system = subject.system
+    if system.is_attached or not (subject.workloads and write_function(system)):
+        return False
+    case = subject.cases[0]
+    has_outages = any(subject.allowed(fault, {}) for fault in DEFAULT_FAULTS if fault_traits(fault).outage_phrase)
+    may_be_application = subject.services.others and not system.leader_role
+    return has_outages and case.replicas > 1 and not (case.cluster_kind.is_simulated or may_be_application)
+
+
+def measure(plan: Plan, preliminary: PreliminaryCluster, interrupt: threading.Event) -> Measured:
+    """Return the times of a system. Raises `ClusterError` if even a cluster without tracing cannot be measured."""
+    case = plan.subject.case(plan.without_faults(plan.subject.first_workload))
+    may_kill = plan.subject.allowed("kill", {}) is not None
+    try:
+        return _measure_on(preliminary.creator_for(case), case, preliminary.start_seconds, may_kill, interrupt)
+    except ClusterError as error:
+        was_traced = preliminary.is_traced
+        preliminary.close()
+        if interrupt.is_set() or not was_traced:
+            raise
+        _log.info("the traced cluster could not be measured: %s", error)
+    return _measure_on(create_cluster, case, 0.0, may_kill, interrupt)
+
+
+def _measure_on(
+    create: CreateCluster, case: RunSpec, start_seconds: float, may_kill: bool, interrupt: threading.Event
+) -> Measured:
+    """Pause the leader until another replica takes over, and restart it. `start_seconds` is 0 for a new cluster."""
+    system = make_system(case.system.name, case.system.options)
+    system.parts = case.part_by_replica if case.parts else {}
+    description = load_external_system(case.system.name).description
+    began = time.monotonic()
+    with create(case.cluster, case.replicas, system) as cluster:
+        cluster.begin_run(secrets.token_hex(8), case.seed)
+        measurement = Measurement(cluster, description, lambda activity: None, interrupt)
+        measurement.form(start_seconds or time.monotonic() - began)
+        if not measurement.healthy.takes_writes:
+            raise ClusterError(f"no write succeeded ({measurement.write_error})")
+        leader = measurement.fail_over()
+        if interrupt.is_set():
+            raise ClusterError("the measurement was interrupted")
+        try:
+            if may_kill:
+                measurement.restart([leader or cluster.replicas[0]], is_clean=False)
+            elif leader:
+                cluster.resume(leader)
+        except NotServing:  # the runs will show that
+            cluster.is_kept = False
+        return measurement.result
+
+
+def scene_trials(search: Search, budget: ExplorationBudget) -> Iterator[Trial]:
+    """Yield a run for each system with a level that scenes can check, unless its earlier scenes are about to be repeated."""
+    if (budget.runs and budget.runs * _SHARE < len(search.plans)) or (budget.minutes or _MIN_MINUTES) < _MIN_MINUTES:
+        return
+    seconds = budget.minutes * 60 if budget.minutes else (budget.runs or 0) * _SECONDS_PER_RUN
+    seconds = min(_SHARE * seconds / OVERTIME_FACTOR / len(search.plans), _MAX_SECONDS)
+    repeats = chain(search.repeats.regressions, search.rechecks.trials())
+    repeated = {trial.subject for trial in repeats if SCENE_SECONDS in trial.choice.workload_options}
+    for number, plan in enumerate(search.plans):
+        choices = (plan.without_faults(name) for name in plan.subject.workloads if WORKLOADS[name].has_transactions())
+        choice = next((choice for choice in choices if _can_play(plan.subject.case(choice))), None)
+        if choice and number not in repeated:
+            options = {**choice.workload_options, SCENE_SECONDS: round(seconds, 1)}
+            yield Trial(
+                "scenes", number, replace(choice, workload_options=options, seed=choice.seed + len(search.state.runs))
+            )
+
+
+def _can_play(case: RunSpec) -> bool:
+    return bool(required_levels(case)) and not case.checks.checkers

@@ -15,12 +15,13 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+import yaml
+
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import as_list
 from rashomon.harness.systems.compose.configuration import configuration_paths, copied_paths, input_paths, read_text
 from rashomon.harness.systems.compose.variables import Origin, Variables, with_arguments
-from rashomon.harness.systems.compose.yaml_loader import ComposeDocument, merge
-from rashomon.harness.yaml_document import Document, read_document
+from rashomon.harness.yaml_document import Document, KeyPath, read_document
 
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
 """The conditions in `depends_on`."""
@@ -28,6 +29,8 @@ ENGINE_SOCKET = re.compile(r"\b(docker|podman|containerd)(\.raw)?\.sock$|^(/var)
 _MAX_INCLUDES = 500
 _VARIABLES_KEY = "x-rashomon-variables"
 """The key that holds the variables of the file that defines a service, until all files have been read."""
+
+_NEVER_MERGED = (("command",), ("entrypoint",), ("healthcheck", "test"))
 
 
 @dataclass
@@ -421,3 +424,31 @@ def _words(command: Any) -> list[str]:
         return shlex.split(command)
     except ValueError:  # an unbalanced quote
         return command.split()
+
+
+class ComposeDocument(Document):
+    """A compose file. As in YAML 1.2, `no` and `22:22` are text. Keys with the tag `!reset` are left out."""
+
+    def _read(self, node: yaml.Node, key_path: KeyPath, loader: yaml.SafeLoader) -> Any:
+        if isinstance(node, yaml.MappingNode):
+            tagged = (key.value for key, value in node.value if value.tag in ("!override", "!reset"))
+            self.replacements |= {(*key_path, str(key)) for key in tagged}
+            kept = [(key, value) for key, value in node.value if value.tag != "!reset"]
+            node = yaml.MappingNode(node.tag, kept, node.start_mark, node.end_mark)
+        return super()._read(node, key_path, loader)
+
+    def _read_scalar(self, node: yaml.Node, loader: yaml.SafeLoader) -> Any:
+        is_text = not node.tag.endswith((":null", ":int", ":float")) or ":" in node.value
+        return node.value if is_text else super()._read_scalar(node, loader)
+
+
+def merge(base: Any, new: Any, place: KeyPath, replacements: Collection[KeyPath]) -> Any:
+    """Return the value that results if `new`, which is at `place` in its file, extends or overrides `base`."""
+    if base is None or place[2:] in _NEVER_MERGED:
+        return new
+    if isinstance(base, dict) and isinstance(new, dict):
+        kept = {key: value for key, value in base.items() if (*place, key) not in replacements}
+        return kept | {key: merge(kept.get(key), value, (*place, key), replacements) for key, value in new.items()}
+    if isinstance(base, list) and isinstance(new, list):
+        return base + new
+    return base if new is None and place[-2] != "environment" else new

@@ -7,7 +7,6 @@ Each module imports only modules that are listed below it.
 
     run           `ProgramSimulation`: sets the nodes up, runs the phases, and records the counts of messages
     planned_run   executes a failover plan, whose requests and faults follow the elections
-    elections     infers the leader and the candidate from the messages
     cluster       creates the nodes; faults kill, pause and measure them through it
     clients       turns operations into requests, and matches the responses
     router        sends each message over the link to its destination: a node, a service or a client

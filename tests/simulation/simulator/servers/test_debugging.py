@@ -16,7 +16,7 @@ from rashomon.harness.report.narration.servers import MAX_LOG_LINES, focus_on_ke
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.simulation.generate.run import generate_run
 from rashomon.simulation.runs.ordering_from_simulation import adapt_to_cluster
-from rashomon.simulation.runs.server_inputs import changed_inputs
+from rashomon.simulation.runs.servers import changed_inputs
 from rashomon.simulation.simulator.run import simulate
 from tests.simulation.simulator.servers.test_runs import STORE, execute, in_turn, load, write_campaign
 from tests.support.snapshots import wording

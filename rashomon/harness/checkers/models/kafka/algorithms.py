@@ -4,25 +4,34 @@ The check makes a fixed number of passes over the history, and sorts the offsets
 
     steps.py      converts operations into sends, polls and assignments
     logs.py       reconstructs each log, and compares its messages with the sends
-    clients.py    follows each client through the logs
     lost.py       looks for the messages that were acknowledged or polled
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 from itertools import pairwise
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.models.kafka.clients import ClientOrder, check_committed_offsets
-from rashomon.harness.checkers.models.kafka.explain import Findings
-from rashomon.harness.checkers.models.kafka.logs import Logs
+from rashomon.harness.checkers.models.kafka.explain import Findings, KnownEntry, Position
+from rashomon.harness.checkers.models.kafka.logs import KnownLog, Logs
 from rashomon.harness.checkers.models.kafka.lost import LostMessages
-from rashomon.harness.checkers.models.kafka.steps import PollStep, SendStep, Step, all_steps
+from rashomon.harness.checkers.models.kafka.steps import (
+    POLL_ALL,
+    SUBSCRIBE,
+    AssignStep,
+    Pairs,
+    PollStep,
+    SendStep,
+    Step,
+    all_steps,
+)
 from rashomon.harness.checkers.models.rule_model import RuleModel
 from rashomon.harness.checkers.result import CheckResult, sort_findings
-from rashomon.harness.history.operations import PairedOperations, in_call_order
-from rashomon.harness.history.values import show
+from rashomon.harness.history.operations import NEVER, PairedOperations, end_of, in_call_order
+from rashomon.harness.history.values import canonical, show
 from rashomon.harness.text import counted
 
 
@@ -88,3 +97,125 @@ def _unseen_doubt(unseen: Sequence[SendStep], steps: Sequence[Step], record: Pai
         f"no poll confirms {counted(len(unseen), 'acknowledged message')}, such as {show(unseen[0].message)} in log "
         f"{show(unseen[0].key)}, which may be lost or only late: {advice}"
     )
+
+
+@dataclass
+class _Client:
+    """The state of one process as a producer and as a consumer."""
+
+    last_sent_by_key: dict[str, KnownEntry] = field(default_factory=dict)
+    keys_sent_since_assigned: set[str] = field(default_factory=set)
+    """The keys of `last_sent_by_key` that every `assign` since then has kept. Maelstrom compares sends only for these."""
+    position_by_key: dict[str, Position] = field(default_factory=dict)
+    is_subscribed: bool = False
+    """Whether the system assigns the keys. It may then move the consumer at any time."""
+
+
+class ClientOrder:
+    """Checks the order in which each process sent and polled messages."""
+
+    def __init__(self, logs: Logs, findings: Findings) -> None:
+        self._logs = logs.by_key
+        self._findings = findings
+        self._clients: dict[int | str, _Client] = defaultdict(_Client)
+
+    def check(self, steps: Iterable[Step]) -> None:
+        for step in steps:
+            client = self._clients[step.operation.process]
+            if isinstance(step, SendStep):
+                self._send(client, step)
+            elif isinstance(step, PollStep):
+                self._poll(client, step)
+            else:
+                self._assign(client, step)
+
+    def _send(self, client: _Client, send: SendStep) -> None:
+        log, message = self._logs[send.key], canonical(send.message)
+        if send.offset is not None:
+            entry: KnownEntry | None = KnownEntry(
+                send.key, send.offset, send.message, message, send.operation, is_sent=True
+            )
+        elif send.operation.type != "fail" and message not in log.repeated_messages:
+            entry = log.entry_by_message.get(message)
+        else:
+            entry = None
+        if entry is None:
+            return
+        previous = client.last_sent_by_key.get(send.key)
+        if previous is not None and entry.offset < previous.offset:
+            self._findings.send_went_back(previous, send, entry, send.key in client.keys_sent_since_assigned)
+        if send.offset is not None:
+            client.last_sent_by_key[send.key] = entry
+            client.keys_sent_since_assigned.add(send.key)
+
+    def _assign(self, client: _Client, assign: AssignStep) -> None:
+        operation, kept = assign.operation, client.position_by_key
+        client.keys_sent_since_assigned = client.keys_sent_since_assigned.intersection(assign.keys)
+        is_ok = operation.type == "ok"
+        client.is_subscribed = operation.f == SUBSCRIBE or (client.is_subscribed and not is_ok)
+        if client.is_subscribed or not is_ok:
+            client.position_by_key = {}
+        elif operation.is_final:
+            client.position_by_key = dict.fromkeys(assign.keys, Position(0, operation, is_after_poll=False))
+        else:
+            client.position_by_key = {key: kept[key] for key in assign.keys if key in kept}
+
+    def _poll(self, client: _Client, poll: PollStep) -> None:
+        if poll.operation.type != "ok":
+            if poll.start_by_key is None:
+                client.position_by_key = {}  # the consumer may have advanced
+            return
+        for key, pairs in poll.pairs_by_key.items():
+            position = client.position_by_key.get(key)
+            if poll.start_by_key is not None:
+                start = poll.start_by_key.get(key)
+                continues = position is not None and position.is_after_poll and position.offset == start
+                position = None if start is None else Position(start, None, is_after_poll=continues)
+            self._check_response(poll, key, pairs, position)
+            if not client.is_subscribed and poll.operation.f != POLL_ALL:
+                client.position_by_key[key] = Position(pairs[-1][0] + 1, poll.operation, is_after_poll=True)
+
+    def _check_response(self, poll: PollStep, key: str, pairs: Pairs, position: Position | None) -> None:
+        log, offsets = self._logs[key], [offset for offset, _ in pairs]
+        for before, after in pairwise(offsets):
+            if after <= before:
+                self._findings.poll_out_of_order(poll, key, before, after)
+                return
+        if position is not None:
+            if offsets[0] < position.offset:
+                self._findings.poll_went_back(poll, key, position, offsets[0])
+            expected = log.first_entry_from(position.offset)
+            if expected is not None and expected.offset < offsets[0]:
+                self._skipped(log, expected, poll, position, offsets[0])
+        for before, after in pairwise(offsets):
+            if after != before + 1 and (successor := log.successor_by_offset[before]) != after:
+                self._skipped(log, log.entry_by_offset[successor], poll, None, after)
+
+    def _skipped(self, log: KnownLog, entry: KnownEntry, poll: PollStep, position: Position | None, after: int) -> None:
+        self._findings.skipped(entry, poll, position, after, was_polled=entry.identity in log.first_polled)
+
+
+def check_committed_offsets(steps: Sequence[Step], logs: Logs, findings: Findings) -> None:
+    """Report the committed offsets that would make a new consumer miss a message that no client has processed.
+
+    Clients commit only what they have polled. A poll that did not succeed may have committed any offset of its keys.
+    """
+    polled_by_key: dict[str, float] = {}
+    """The highest offset that the polls so far may have committed."""
+    polls = [step for step in steps if isinstance(step, PollStep)]
+    polls.reverse()
+    assigns = [step for step in steps if isinstance(step, AssignStep) and step.committed_by_key]
+    for assign in sorted(assigns, key=lambda assign: end_of(assign.operation)):
+        while polls and polls[-1].operation.began < end_of(assign.operation):
+            poll = polls.pop()
+            if poll.operation.type == "ok":
+                for key, pairs in poll.pairs_by_key.items():
+                    polled_by_key[key] = max(polled_by_key.get(key, -NEVER), *(offset for offset, _ in pairs))
+            elif poll.start_by_key is None:
+                return
+            else:
+                polled_by_key |= dict.fromkeys(poll.start_by_key, NEVER)
+        for key, committed in assign.committed_by_key.items():
+            missed = logs.by_key[key].last_entry_before(committed)
+            if missed is not None and missed.offset > polled_by_key.get(key, -NEVER):
+                findings.committed_too_high(assign, committed, missed)

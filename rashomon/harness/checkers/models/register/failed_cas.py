@@ -37,7 +37,7 @@ operations that return at g or later, and the previous cluster can contain opera
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, count
 from operator import attrgetter
@@ -55,12 +55,16 @@ from rashomon.harness.checkers.models.register.clusters import (
     written_value,
 )
 from rashomon.harness.checkers.models.register.late_schedule import late_schedule
-from rashomon.harness.checkers.models.register.schedule import Schedule, verify
 from rashomon.harness.history.operations import NEVER, HistoryOperation
 
 _WIDTHS = (1, 4, 64)
 """The number of partial schedules that each successive sweep keeps. The first sweep is the fastest, and usually succeeds."""
 _EXPECTED_VALUE_HELD = "a cas failed although the register held its expected value throughout"
+
+Schedule = list[tuple[Any, ValueCluster]]
+"""A register's clusters in linearization order, each with the gap in which it begins. Gap g lies just before the event
+at position g. The cluster of the initial value is first.
+"""
 
 
 def check_failed_cas(history: RegisterHistory) -> None:
@@ -498,3 +502,41 @@ class _FailedCasSweep:
             if any(other.began < gap for other in history.cluster_by_value.values() if not other.happened):
                 return
         raise Contradiction(_EXPECTED_VALUE_HELD, _proof(history, failed))
+
+
+def verify(history: RegisterHistory, schedule: Schedule) -> str | None:
+    """Return None if every operation can take effect in its cluster as scheduled, and otherwise the reason why not."""
+    begins: dict[ValueCluster, int] = {}
+    ends: dict[ValueCluster, float] = {}
+    previous: ValueCluster | None = None
+    for gap, cluster in schedule:
+        if cluster in begins:
+            return "a cluster was scheduled twice"
+        if previous is not None:
+            if gap < begins[previous] or cluster.began >= gap:
+                return "a value was scheduled to appear before its write was called"
+            ends[previous] = gap
+        if cluster.is_cas and (
+            previous is None or history.cluster_by_value.get(cluster.replaced_value) is not previous
+        ):
+            return "a cas was not scheduled directly after the value that it replaced"
+        begins[cluster], previous = gap, cluster
+    if previous is not None:
+        ends[previous] = NEVER
+    for cluster in history.cluster_by_value.values():
+        if cluster not in begins:
+            if cluster.happened:
+                return "a cluster was not scheduled"
+        elif max(begins[cluster], cluster.last_call + 1) > ends[cluster] or cluster.first_return < begins[cluster]:
+            return "an operation cannot take effect while the register holds its value"
+    return _problem_of_failed_cas(history.failed_cas, begins, ends)
+
+
+def _problem_of_failed_cas(
+    failed_cas: Iterable[FailedCas], begins: dict[ValueCluster, int], ends: dict[ValueCluster, float]
+) -> str | None:
+    for failed in failed_cas:
+        cluster = failed.cluster
+        if cluster in begins and begins[cluster] <= failed.call and ends[cluster] > failed.returned:
+            return "a failed cas saw its expected value throughout its interval"
+    return None

@@ -1,10 +1,8 @@
 """The `requirements` checker, which verifies the limits that a campaign sets under `require`.
 
-checker.py     combines the assessments of all limits into a verdict
+checker.py     the limits on latency, success rate and messages, and the verdict for all limits
 assessment.py  the result for one limit, and the facts about the run that all limits need
 waits.py       `failover_seconds` and `outage_seconds`
-rates.py       `p95_ms` and `success_rate`
-efficiency.py  `msgs_per_op` and the limits on the stable latency
 recovery.py    `all_replicas_recover`
 
 Design decisions:

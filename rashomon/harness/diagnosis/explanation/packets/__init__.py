@@ -4,8 +4,6 @@
 - `search.py` finds a value in the segments, in any of several encodings.
 - `visibility.py` learns from the run whether values can be seen, and whether not seeing one means anything.
 - `excerpts.py` quotes a message without the passwords that it may contain.
-- `clients.py` finds the request and the response of an operation.
-- `responses.py` tells a replica's answer from an error.
 - `carriers.py` turns the segments with one value into the `Traffic` that `MissingUpdate` explains.
 - `recorded_run.py` combines these parts.
 
