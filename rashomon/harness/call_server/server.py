@@ -184,19 +184,6 @@ class CallServer:
                 self._release(name)
             return
         match json.loads(packet):
-            case {"request": "filter", **selects}:
-                tests = {
-                    number: test for kind, calls in _TESTS_BY_KIND if selects[kind] for number, test in calls.items()
-                }
-                self._defers_signals = bool(selects["disks"])
-                self._respond(build_notifying_filter(tests).hex())
-            case {"request": "disk", "replica": name, "settings": settings}:
-                disk = self._disks[name] = replace(self._disks[name], **settings)
-                state = {"slow_ms": disk.slow_ms, "full": disk.full, "sync_fails": disk.sync_fails}
-                self._respond([state, disk.counts])
-            case {"request": "refusal", "replica": name}:
-                refused_at = self._disks[name].refused_at
-                self._respond(None if refused_at is None else time.monotonic() - refused_at)
             case {"request": "started", "replica": name, "pid": pid, **details}:
                 (descriptor,) = descriptors
                 self._replicas[name].is_container = bool(details.get("is_container"))
@@ -205,28 +192,44 @@ class CallServer:
                 self._forget_processes(name)
                 self._starts_by_descriptor[descriptor] = self._listener_for(descriptor, name, pid), name, pid
                 self._poller.register(descriptor, select.POLLIN)
+            case request:
+                self._respond(self._execute(request))
+
+    def _execute(self, request: Mapping[str, Any]) -> Any:
+        """Execute a request, and return its response."""
+        match request:
+            case {"request": "filter", **selects}:
+                tests = {
+                    number: test for kind, calls in _TESTS_BY_KIND if selects[kind] for number, test in calls.items()
+                }
+                self._defers_signals = bool(selects["disks"])
+                return build_notifying_filter(tests).hex()
+            case {"request": "disk", "replica": name, "settings": settings}:
+                disk = self._disks[name] = replace(self._disks[name], **settings)
+                state = {"slow_ms": disk.slow_ms, "full": disk.full, "sync_fails": disk.sync_fails}
+                return [state, disk.counts]
+            case {"request": "refusal", "replica": name}:
+                refused_at = self._disks[name].refused_at
+                return None if refused_at is None else time.monotonic() - refused_at
             case {"request": "set", "replica": name, "clock": clock, "offset_ns": offset_ns}:
                 self._replicas[name].set(ClockKind[clock.upper()], offset_ns)
                 self._rechecks += [(time.monotonic() + seconds, name) for seconds in _RECHECK_SECONDS]
                 self._rechecks.sort()
-                self._respond(None)
             case {"request": "observe", "replica": name, "clock": clock}:
-                self._respond(self._replicas[name].observe(ClockKind[clock.upper()]))
+                return self._replicas[name].observe(ClockKind[clock.upper()])
             case {"request": "watch", "replica": name, "loses_power": loses_power}:
                 self._watches.setdefault(name, PointWatch(name)).begin(loses_power)
-                self._respond(None)
             case {"request": "release", "replica": name}:
                 self._release(name)
-                self._respond(None)
             case {"request": "select", "replica": name, "patterns": patterns, "skipped": skipped, "is_eager": is_eager}:
                 self._watches[name].select(patterns, skipped, is_eager)
-                self._respond(None)
             case {"request": "held", "replica": name}:
-                self._respond(self._watches[name].held)
+                return self._watches[name].held
             case {"request": "passed", "replica": name}:
-                self._respond(self._watches[name].take_passed())
-            case request:
-                self._respond(self._ask_undo_log(request))
+                return self._watches[name].take_passed()
+            case _:
+                return self._ask_undo_log(request)
+        return None
 
     def _ask_undo_log(self, request: Mapping[str, Any]) -> Any:
         log = self._logs.setdefault(name := request["replica"], undo_log.UndoLog(self._replicas[name].programs))

@@ -57,8 +57,8 @@ def wait_until_idle() -> None:
 
 def relay() -> NoReturn:
     """Execute one call in a process with the user's IDs, and relay its input, output and outcome."""
-    first_message = next(read_messages(sys.stdin.buffer))
-    request: CallRequest = Codec(CallRequest).decode(first_message.content)
+    _, content = next(read_messages(sys.stdin.buffer))
+    request: CallRequest = Codec(CallRequest).decode(content)
     send(sys.stdout.buffer, MessageKind.STARTED)
     channels = _open_channels(request)
     user = _user_in_runner(request)

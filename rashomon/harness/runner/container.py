@@ -116,10 +116,7 @@ def prepare_runner(
 
 def _mount_points(paths: Iterable[Path]) -> list[Path]:
     """Return the outermost of these paths, both as they are written and with symbolic links resolved."""
-    candidates: set[Path] = set()
-    for path in paths:
-        candidates.add(Path(os.path.normpath(path.absolute())))
-        candidates.add(path.resolve())
+    candidates = {form for path in paths for form in (Path(os.path.normpath(path.absolute())), path.resolve())}
     candidates.discard(Path("/"))
     return sorted(path for path in candidates if candidates.isdisjoint(path.parents))
 

@@ -6,7 +6,7 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import IO, NamedTuple
+from typing import IO
 
 STDIN = 0
 STDOUT = 1
@@ -27,11 +27,6 @@ class MessageKind(IntEnum):
     STDERR = 7
     OUTCOME = 8  # see `invocation.py`
     ENDED = 9  # the exit code as text; always the last message
-
-
-class RelayMessage(NamedTuple):
-    kind: MessageKind
-    content: bytes
 
 
 @dataclass(frozen=True)
@@ -70,7 +65,7 @@ def send(stream: IO[bytes], kind: MessageKind, content: bytes = b"") -> None:
     stream.flush()
 
 
-def read_messages(stream: IO[bytes]) -> Iterator[RelayMessage]:
+def read_messages(stream: IO[bytes]) -> Iterator[tuple[MessageKind, bytes]]:
     """Yield messages until the stream ends or contains something else, such as an error of `docker exec`."""
     while True:
         try:
@@ -83,4 +78,4 @@ def read_messages(stream: IO[bytes]) -> Iterator[RelayMessage]:
         content = stream.read(length)
         if len(content) < length:
             return
-        yield RelayMessage(kind, content)
+        yield kind, content
