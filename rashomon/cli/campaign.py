@@ -75,7 +75,11 @@ def run_campaign(
     """
     out, fields, campaign = out or console(), {} if fields is None else fields, cases[0].campaign
     title, directory = f"rashomon run {campaign}", campaign_directory(results, campaign)
-    simulate = None if executor is None else _simulate_ahead(executor, cases)
+    simulate = None
+    if executor is not None:
+        from rashomon.simulation.explore.simulate_ahead import SimulateAhead  # imports the simulator
+
+        simulate = SimulateAhead(executor, cases)
     checked = PrintedClientCheck(out, results, interrupt).check_new(cases)
     failed_clients = [*map(short_name, checked.bug_by_system)]
     if checked.blocking and (code := checked.blocking.exit_code):
@@ -117,12 +121,6 @@ def run_campaign(
         summary.notes.append(f"Check the client{advice}")
     _write_overview(out, runner)
     return publish(summary, outcome, directory, fields)
-
-
-def _simulate_ahead(executor: RemoteExecutor, cases: Sequence[RunSpec]) -> Simulate:
-    from rashomon.simulation.explore.simulate_ahead import SimulateAhead  # imports the simulator
-
-    return SimulateAhead(executor, cases)
 
 
 def _describe_acceptance(cases: Sequence[RunSpec], runs: Sequence[RunResult]) -> list[str]:

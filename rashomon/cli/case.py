@@ -6,7 +6,6 @@ import shlex
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Self
 
 from rich.console import Console, Group, RenderableType
 from rich.markup import escape
@@ -20,7 +19,6 @@ from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.terminal import LiveDisplay, abbreviate_case, print_plain, wraps_lines
 from rashomon.cli.output.verdict import print_verdict
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.checkers.result import Finding
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.fault_catalog import builtin_faults
 from rashomon.harness.history.flow_trials import FindingKey
@@ -88,17 +86,8 @@ def run_case(
     else:
         has_story = case.scenario is not None and outcome.report.exists() and (whole_story or case.scenario.point)
         story = read_story(read_run_directory(directory)) if has_story else None
-        printed = _complete_early_findings(early, outcome)
-        print_verdict(out, outcome, story, whole_story, is_verbose(), printed)
+        print_verdict(out, outcome, story, whole_story, is_verbose(), early.complete(outcome.checks))
     return outcome, directory
-
-
-def _complete_early_findings(early: EarlyFindings, result: RunResult) -> list[Finding]:
-    if not early.sentence_by_key:
-        return []
-    from rashomon.flows.checkers.finding_keys import keyed_findings  # only flows have early findings
-
-    return early.complete(dict(keyed_findings(result.checks)))
 
 
 def run_with_progress(
@@ -150,7 +139,7 @@ def _setting(case: RunSpec) -> str:
     return "virtual time" if case.cluster_kind.has_virtual_time else "real time"
 
 
-class RunProgress:
+class RunProgress(LiveDisplay):
     """Shows the progress of one run. Pass it to `rashomon.harness.runs.run.run` as `progress`.
 
     A terminal shows a live progress bar. Other output, such as a CI log, gets only one line a minute, or four for flows.
@@ -165,7 +154,6 @@ class RunProgress:
         title: str = "",
         announce: Callable[[FindingKey, str], None] | None = None,
     ) -> None:
-        self._out = out
         self._title = [Text(title, style="bold")] if title else []
         self._interrupt = interrupt or threading.Event()
         self._work_seconds = self._seconds_left = work_seconds
@@ -174,15 +162,8 @@ class RunProgress:
         self._phase = "starting"
         self._outcomes: Mapping[str, int] = {}
         self._faults: Sequence[str] = ()
-        # The display may call `_view` immediately, so it is created last.
-        self._display = LiveDisplay(out, self._view, self._line, line_seconds=_PROGRESS_LINE_SECONDS)
-
-    def __enter__(self) -> Self:
-        self._display.__enter__()
-        return self
-
-    def __exit__(self, *error: Any) -> None:
-        self._display.__exit__(*error)
+        # The display may call `_view` immediately, so it is initialized last.
+        super().__init__(out, self._view, self._status, line_seconds=_PROGRESS_LINE_SECONDS)
 
     def phase(self, name: str) -> None:
         """Record that a phase of the run begins.
@@ -199,11 +180,11 @@ class RunProgress:
         time.
         """
         self._seconds_left, self._outcomes, self._faults = seconds_left, outcomes, faults
-        self._display.update()
+        self.update()
 
     def steps(self, text: str) -> None:
         self._steps = text
-        self._display.line_seconds = _STEPS_LINE_SECONDS
+        self.line_seconds = _STEPS_LINE_SECONDS
 
     def finding(self, key: FindingKey, sentence: str) -> None:
         if self._announce:
@@ -214,7 +195,7 @@ class RunProgress:
         awaited = _AWAITED.get(self._phase) if self._interrupt.is_set() else None
         return f" (interrupted: waiting until {awaited})" if awaited else ""
 
-    def _line(self) -> str:
+    def _status(self) -> str:
         if self._steps:
             return self._steps
         return f"{self._phase}: {self._figures()}; {'; '.join(self._faults) or 'no active fault'}"

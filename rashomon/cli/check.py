@@ -37,7 +37,7 @@ from rashomon.harness.checkers.isolation.models import NAME as ISOLATION
 from rashomon.harness.checkers.isolation.sql_runs import PARTS, title_of_part
 from rashomon.harness.checkers.limits import with_extra_time
 from rashomon.harness.checkers.models.revisions import Revisions
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import describe_operation, first_line, render_bars, time_span
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
@@ -324,22 +324,15 @@ def _print_result(out: Console, result: CheckResult, explain: bool) -> None:
     summary = first_line(result.sentence) if is_repeated else result.sentence
     print_indented(out, f"{verdict} ({result.checker}): {escape(summary)}", "  ")
     print_line(out, result.gone, "red", "  ")
-    for finding in result.findings:
-        if finding in result.allowed:  # an allowed anomaly can be in both `findings` and `allowed`; print it once
-            continue
-        lines = split_finding(result.checker, finding.anomaly, finding.sentence)
-        print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "  ", after=summary)
-        _print_operations(out, finding, explain)
-        summary = ""
-    for finding in result.allowed:
-        lines = split_finding(result.checker, finding.anomaly, finding.sentence)
-        print_finding(out, f"[yellow]allowed: {escape(lines.label)}[/]", lines, "  ")
-        _print_operations(out, finding, explain)
-
-
-def _print_operations(out: Console, finding: Finding, explain: bool) -> None:
-    for line in render_bars(finding.operations) if explain else map(_describe_operation, finding.operations):
-        out.print(f"    {line}", markup=False, soft_wrap=explain)
+    # An allowed anomaly can be in both `findings` and `allowed`; print it once.
+    violations = [finding for finding in result.findings if finding not in result.allowed]
+    for style, findings in (("[red]", violations), ("[yellow]allowed: ", result.allowed)):
+        for finding in findings:
+            lines = split_finding(result.checker, finding.anomaly, finding.sentence)
+            after = summary if violations and finding is violations[0] else ""
+            print_finding(out, f"{style}{escape(lines.label)}[/]", lines, "  ", after)
+            for line in render_bars(finding.operations) if explain else map(_describe_operation, finding.operations):
+                out.print(f"    {line}", markup=False, soft_wrap=explain)
 
 
 def _describe_operation(operation: Mapping[str, Any]) -> str:

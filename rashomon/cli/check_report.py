@@ -96,22 +96,21 @@ def write_check_report(
     """
     status = Text(f"writing {visible(str(out))}", no_wrap=True, overflow="ellipsis")
     with LiveDisplay(Console(stderr=True), lambda: status):
-        page = _page(history, results, _command(click.get_current_context()), seconds)
+        from rashomon.cli.checked_history import checked_file, checked_run  # slow to import
+        from rashomon.harness.report.page import report_page
+
+        command = _command(click.get_current_context())
+        if isinstance(history, Path):
+            run = checked_run(history.parent, results, command)
+        else:
+            name = "standard input" if history.path == STANDARD_INPUT else str(history.path)
+            run = checked_file(history, name, results, command, seconds=seconds)
+        page, _ = report_page(run)
     try:
         write_atomically(Path(os.path.realpath(out)), page)
     except OSError as error:
         raise BadInput(f"--html {out}: can't be written ({error.strerror}): choose another place") from error
     click.echo(f"report: {visible(str(out))}", err=True)
-
-
-def _page(history: Path | HistoryReader, results: Sequence[CheckResult], command: str, seconds: float) -> str:
-    from rashomon.cli.checked_history import checked_file, checked_run  # slow to import
-    from rashomon.harness.report.page import report_page
-
-    if isinstance(history, Path):
-        return report_page(checked_run(history.parent, results, command))[0]
-    name = "standard input" if history.path == STANDARD_INPUT else str(history.path)
-    return report_page(checked_file(history, name, results, command, seconds=seconds))[0]
 
 
 def _command(context: click.Context) -> str:

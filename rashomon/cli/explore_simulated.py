@@ -324,7 +324,12 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     _print_verdicts(out, exploration.cases)
     print_plain(out, *exploration.outcome().describe_set_aside(), *describe_regression_seeds(exploration.cases))
     coverage = _total(exploration.cases)
-    _print_counts(out, "fault", *_faults(coverage))
+    faults = {fault: dict(row) for fault, row in coverage.rows("faults").items()}
+    roles = coverage.rows("roles")
+    for role, hits in roles.items():
+        for fault, number in hits.items():
+            faults[fault][f"hit {role}"] = number
+    _print_counts(out, "fault", faults, ["injected", "verified", *(f"hit {role}" for role in roles)])
     _print_counts(out, "operation", coverage.rows("operations"), _OUTCOMES)
     messages = coverage.rows("messages")
     busiest = sorted(messages, key=lambda name: -messages[name].get("sent", 0))[:_MAX_MESSAGE_TYPES]
@@ -346,19 +351,6 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     print_plain(out, f"Full statistics: {saved}")
     print_consistency(out, exploration.consistency_tables())
     print_plain(out, *describe_acceptance(exploration.cases))
-
-
-def _faults(coverage: Coverage) -> tuple[dict[str, dict[str, int]], list[str]]:
-    """Return the rows and columns of the fault table: how often each fault was injected, was verified, and hit each role."""
-    rows = {
-        fault: {name: row.get(name, 0) for name in ("injected", "verified")}
-        for fault, row in coverage.rows("faults").items()
-    }
-    roles = coverage.rows("roles")
-    for role, hits in roles.items():
-        for fault, number in hits.items():
-            rows[fault][f"hit {role}"] = number
-    return rows, ["injected", "verified", *(f"hit {role}" for role in roles)]
 
 
 def _print_verdicts(out: Console, cases: Sequence[CaseResult]) -> None:

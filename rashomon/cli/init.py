@@ -32,7 +32,7 @@ from rashomon.cli.new_system.passwords import (
 from rashomon.cli.new_system.promise import CONSISTENCY_MODELS, promised_keys
 from rashomon.cli.new_system.promotions import check_promotions, with_operator_commands
 from rashomon.cli.new_system.replicas import ComposeSetup, Ports, ReplicaSetup
-from rashomon.cli.new_system.restarts import RestartCheck, check_restarts
+from rashomon.cli.new_system.restarts import check_restarts
 from rashomon.cli.new_system.review import print_review, problems_of
 from rashomon.cli.new_system.sql import URL_BY_CLIENT, check_url, client_from_url, is_sql_url
 from rashomon.cli.new_system.start_lines import setup_from_start_lines
@@ -261,7 +261,8 @@ def _write_system(name: str, start: ReplicaSetup, client: NewClient, may_try: bo
     tries_promotion = bool(may_try and start.lines and "promote" in start.keys and not client.missing)
     if tries_promotion:
         client.missing += check_promotions(path, client.variables)
-    report, sentences = RestartCheck(None, [])
+    report = None
+    sentences: list[str] = []
     has_promoted = tries_promotion and not client.missing
     if may_try and not client.missing:
         report, sentences = check_restarts(path, start.lines_file, client.variables)
@@ -349,7 +350,8 @@ def _prompt_for_setup(script: str | None, addresses: str | None) -> ReplicaSetup
             script = click.prompt("Command that starts a replica ($ME is its name, $REPLICAS are all names)")
     if addresses:
         endpoints = _split(addresses)
-        return ReplicaSetup({"addresses": endpoints}, port=_last_number(endpoints[0]))
+        port = re.search(r":(\d+)(/\w+)?$", f":{endpoints[0]}")
+        return ReplicaSetup({"addresses": endpoints}, port=int(port[1]) if port else None)
     return ReplicaSetup({"run": _as_script(script or "")})
 
 
@@ -368,11 +370,6 @@ def _as_script(command: str) -> str:
 
 def _split(names: str) -> list[str]:
     return re.split(r"[\s,]+", names.strip(" ,"))
-
-
-def _last_number(text: str) -> int | None:
-    match = re.search(r":(\d+)(/\w+)?$", f":{text}")
-    return int(match[1]) if match else None
 
 
 def _read_file(path: Path, replicas: str | None, is_sql: bool) -> ReplicaSetup:

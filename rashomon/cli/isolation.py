@@ -114,24 +114,23 @@ def isolation_command(
 
     name = locate_system(system, Path())
     database = _find_system(name)
+    title = short_name(name)
     directory = results and campaign_directory(results, "isolation")
     if directory:  # a command that fails to start must not leave an old success behind
-        _publish(directory, short_name(name), [], [], _conclude([]))
-    require_software((short_name(name), software) for software in database.required_software())
+        _publish(directory, title, [], [], _conclude([]))
+    require_software((title, software) for software in database.required_software())
     seed = random.randrange(10**6) if seed is None else seed
     out = console()
     levels: list[LevelResult] = []
     reports: list[SceneReport] = []
-    activity = f"{'connecting to' if database.is_attached else 'starting'} {short_name(name)}"
+    activity = f"{'connecting to' if database.is_attached else 'starting'} {title}"
     with LiveDisplay(out, lambda: Text(activity)) as display:
         try:
             with make_cluster("local", database.replicas or 1, database) as cluster, interruptible() as interrupt:
                 cluster.begin_run("isolation", seed=0)
                 interleavings = Interleavings(database, cluster.address(writing_replicas(cluster)[0]))
                 if lacking := requirements.keys() - map(spell_level, interleavings.levels):
-                    raise BadInput(
-                        f"--require: {short_name(name)} is not tested at {min(lacking)}: remove that requirement"
-                    )
+                    raise BadInput(f"--require: {title} is not tested at {min(lacking)}: remove that requirement")
                 for level in interleavings.levels:
                     activity = f"fixed scenes at {level or 'the only level'}"
                     display.update()
@@ -163,7 +162,7 @@ def isolation_command(
         if explain:
             _print_interleavings(out)
         print_reports(out, reports, seed)
-    saved = save_findings(results or Path("results"), short_name(name), reports)
+    saved = save_findings(results or Path("results"), title, reports)
     if as_json:
         generated = {report.level: {**asdict(report), "seed": seed} for report in reports}
         fields = [
@@ -179,7 +178,7 @@ def isolation_command(
     elif saved:
         print_plain(out, "\nSaved:", *(f"  {path}" for path in saved))
     if directory:
-        _publish(directory, short_name(name), levels, reports, outcome)
+        _publish(directory, title, levels, reports, outcome)
     sys.exit(outcome.exit_code)
 
 

@@ -68,16 +68,13 @@ def open_listener(system: System, port: int | None) -> socket.socket:
     """Listen on a loopback port. The default is the port that the Compose file publishes, because applications often
     know their own URL, or else any free port.
     """
-    if (wanted := port or _published_port(system)) and not _is_taken(wanted):
+    wanted = port or (system.published_port() if isinstance(system, ComposeSystem) else None)
+    if wanted and not _is_taken(wanted):
         with suppress(OSError):
             return socket.create_server((_LOOPBACK, wanted))
     if port:
         raise BadInput(f"port {port} is in use or needs privileges: choose another --port")
     return socket.create_server((_LOOPBACK, 0))
-
-
-def _published_port(system: System) -> int | None:
-    return system.published_port() if isinstance(system, ComposeSystem) else None
 
 
 def _is_taken(port: int) -> bool:
@@ -95,7 +92,7 @@ def _is_taken(port: int) -> bool:
 
 def _announce(system: ComposeSystem, port: int, file: Path) -> None:
     lines = [f"recording at http://localhost:{port}"]
-    if (published := _published_port(system)) not in (None, port):
+    if (published := system.published_port()) not in (None, port):
         lines.append(f"  The Compose file publishes port {published} instead. Links to that port bypass the recording.")
     lines += [
         "  Use the application in a private browser window, or run your tests against it. Ctrl-C ends the recording.",

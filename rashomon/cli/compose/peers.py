@@ -12,6 +12,7 @@ import re
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.systems.compose import images
 from rashomon.harness.systems.compose.format import ComposeService, as_mapping, awaited_jobs
 from rashomon.harness.systems.compose.roles import Role, database_of, role_of
@@ -25,17 +26,19 @@ _FILES = "<files>"
 
 def find_peers(services: Collection[ComposeService], roles: Mapping[str, Role]) -> list[set[str]]:
     """Return the names in each group of peers. Known databases are left out, because their settings say more."""
-    siblings_by_program: dict[tuple[str, ...], list[ComposeService]] = {}
     hosts = {host for service in services for host in service.hosts}
     jobs = awaited_jobs(services)
-    for service in services:
-        if (
-            service.name not in jobs
-            and not database_of(service)
-            and role_of(_unnamed(service), services) in SERVER_ROLES
-        ):
-            program = (_source(service, services), str(service.keys.get("working_dir")), *_program(service, hosts))
-            siblings_by_program.setdefault(program, []).append(service)
+    servers = (
+        service
+        for service in services
+        if service.name not in jobs
+        and not database_of(service)
+        and role_of(_unnamed(service), services) in SERVER_ROLES
+    )
+    siblings_by_program = grouped(
+        servers,
+        lambda service: (_source(service, services), str(service.keys.get("working_dir")), *_program(service, hosts)),
+    )
     return [group for siblings in siblings_by_program.values() for group in _Siblings(siblings, roles).groups()]
 
 

@@ -174,10 +174,6 @@ def _parse_faults(context: click.Context, parameter: click.Parameter, lists: Seq
     return tuple(fault for fault in dict.fromkeys(faults) if fault != "none")
 
 
-def _parse_models(context: click.Context, parameter: click.Parameter, text: str | None) -> tuple[str, ...] | None:
-    return None if text is None else _split_list(text)
-
-
 def _apply(decorators: Sequence[Callable[[_Command], _Command]], command: _Command) -> _Command:
     for decorator in reversed(decorators):
         command = decorator(command)
@@ -233,7 +229,7 @@ def settings_options(command: _Command) -> _Command:
                      "its time limit."),
         click.option("--availability", metavar="SHARE", callback=_parse_availability,
                      help="The fraction of requests that must succeed, from 0 to 1, or `total`. Default: no limit."),
-        click.option("--consistency-models", metavar="NAME,...", callback=_parse_models,
+        click.option("--consistency-models", metavar="NAME,...", type=_split_list,
                      help="The isolation levels that transactions must satisfy. Default: strict-serializable."),
         click.option("--key-count", type=count, metavar="N", help="The number of keys that are in use at a time."),
         click.option("--max-txn-length", type=count, metavar="N",

@@ -6,7 +6,7 @@ import math
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -30,12 +30,9 @@ _READY_FACTOR = 3
 _ANY_FIX = ("after each start: COMMAND    # such as an unseal at localhost:$PORT", "restart n1: COMMAND")
 
 
-class RestartCheck(NamedTuple):
-    report: RestartReport | None
-    sentences: list[str]
-
-
-def check_restarts(path: Path, lines_file: Path | None, variables: Mapping[str, str]) -> RestartCheck:
+def check_restarts(
+    path: Path, lines_file: Path | None, variables: Mapping[str, str]
+) -> tuple[RestartReport | None, list[str]]:
     """Try the restarts of the description at `path`, add the keys that follow from them, and return what to print.
 
     `variables` are those that the client needs in its environment.
@@ -46,7 +43,7 @@ def check_restarts(path: Path, lines_file: Path | None, variables: Mapping[str, 
             system = load_external_system(name)()
             report = try_description(name)
     except (BadInput, ClusterError) as error:
-        return RestartCheck(None, [visible(f"The description could not be tried: {error}.")])
+        return None, [visible(f"The description could not be tried: {error}.")]
     except KeyboardInterrupt:
         echo(f"{path} can be used, but a search reports it as a finding if a replica does not restart.")
         raise
@@ -55,7 +52,7 @@ def check_restarts(path: Path, lines_file: Path | None, variables: Mapping[str, 
         for key in keys:
             text = re.sub(rf"(?m)^{key}:.*\n", "", text)
         path.write_text(text + as_yaml(keys), "utf-8")
-    return RestartCheck(report, [visible(redact(line)) for line in describe(report, system.description, lines_file)])
+    return report, [visible(redact(line)) for line in describe(report, system.description, lines_file)]
 
 
 def try_description(name: str) -> RestartReport:

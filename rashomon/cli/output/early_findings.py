@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Sequence
 
 from rich.console import Console
 from rich.markup import escape
 
 from rashomon.cli.output.terminal import print_finding, print_indented
-from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.history.flow_trials import FLOWS, FindingKey
@@ -26,8 +26,13 @@ class EarlyFindings:
         lines = split_finding(FLOWS, key.anomaly, sentence)
         print_finding(self._out, f"[red]{escape(lines.label)}[/]", lines, "  ")
 
-    def complete(self, final: Mapping[FindingKey, Finding]) -> list[Finding]:
+    def complete(self, checks: Sequence[CheckResult]) -> list[Finding]:
         """Print what has changed by the end of the run, and return the findings that need no further output."""
+        if not self.sentence_by_key:
+            return []
+        from rashomon.flows.checkers.finding_keys import keyed_findings  # only flows have early findings
+
+        final = dict(keyed_findings(checks))
         self.print_withdrawn(final)
         printed = {key: finding for key, finding in final.items() if key in self.sentence_by_key}
         for key, finding in printed.items():

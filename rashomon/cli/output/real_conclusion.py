@@ -19,16 +19,11 @@ def headline_of(finding: RealFinding) -> str:
     return finding.headline if finding.headline and not result.findings else describe_finding(finding, result)
 
 
-def describe_acceptance(search: Search) -> Iterator[str]:
-    """Yield a line for each entry of `accept`."""
-    for number, subject in enumerate(search.subjects):
-        damage = accepted_damage(search.state, number)
-        for line in (*summarize_accepted(damage), *describe_unmatched(subject.cases[0].accept, damage)):
-            yield f"{line} ({subject.name})" if search.subjects[1:] else line
-
-
 def describe_changes(search: Search, findings_before: int) -> Iterator[str]:
-    """Yield a line for each finding. `findings_before` is their number at the start of this invocation."""
+    """Yield a line for each finding and each entry of `accept`.
+
+    `findings_before` is the number of findings at the start of this invocation.
+    """
     state = search.state
     recurred = {earlier.recurred_as for earlier in state.earlier_findings}
     for number in state.worst_first():
@@ -37,4 +32,7 @@ def describe_changes(search: Search, findings_before: int) -> Iterator[str]:
     for earlier in (earlier for earlier in state.earlier_findings if earlier.recurred_as is None):
         label = "not shown to be fixed yet" if earlier.is_pending else "no longer seen"
         yield f"{label}: earlier finding {earlier.number + 1}, {', '.join(earlier.finding.anomalies)}"
-    yield from describe_acceptance(search)
+    for number, subject in enumerate(search.subjects):
+        damage = accepted_damage(state, number)
+        for line in (*summarize_accepted(damage), *describe_unmatched(subject.cases[0].accept, damage)):
+            yield f"{line} ({subject.name})" if search.subjects[1:] else line

@@ -115,7 +115,9 @@ def _print_all(
         print_point(out, point, result.headline, with_steps=not whole_story)
     limits = limits_sentence(result)
     if verbose or limits:
-        _print_measurements(out, result)
+        print_line(out, result.failover and f"failover: {result.failover}")
+        for figure in figures.texts() if (figures := maelstrom_figures(result)) else ():
+            print_indented(out, f"    {figure.name}: [bold]{figure.value}[/] {figure.details}", "      ")
     print_line(out, limits)
     if verbose:
         _print_details(out, result)
@@ -209,14 +211,6 @@ def _print_findings(
         print_line(out, f"also found: {', '.join([*labels][1:])}")
 
 
-def _print_measurements(out: Console, result: RunResult) -> None:
-    if result.failover:
-        print_line(out, f"failover: {result.failover}")
-    if figures := maelstrom_figures(result):
-        for figure in figures.texts():
-            print_indented(out, f"    {figure.name}: [bold]{figure.value}[/] {figure.details}", "      ")
-
-
 def _print_details(out: Console, result: RunResult) -> None:
     if (demand := result.statistics("isolation").get("demand")) and demand not in result.reason:
         print_line(out, demand, "dim")
@@ -277,10 +271,9 @@ def _findings_to_print(findings: list[Finding]) -> list[Finding]:
             first_by_sentence.setdefault(finding.sentence, finding)
         if finding.explanation is not None:
             explained.add(finding.anomaly)
-    findings = list(first_by_sentence.values())
-    shown = findings[:_MAX_FIRST_FINDINGS]
-    for finding in findings[_MAX_FIRST_FINDINGS:]:
-        if all(finding.checker != other.checker for other in shown):
+    shown: list[Finding] = []
+    for finding in first_by_sentence.values():
+        if len(shown) < _MAX_FIRST_FINDINGS or all(finding.checker != other.checker for other in shown):
             shown.append(finding)
     return shown
 

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
 from rashomon.harness.checkers.diagnosis import AcceptedDamage
 from rashomon.harness.checkers.guarantees import severity_rank
-from rashomon.harness.diagnosis.acceptance.entries import add_up, count_accepted
+from rashomon.harness.diagnosis.acceptance.entries import count_accepted, totals_by_guarantee
 from rashomon.harness.diagnosis.cell_evidence import name_of_fault
 from rashomon.harness.diagnosis.fault_kinds import NETWORK, NO_FAULT, PAUSE
 from rashomon.harness.history.counts import FAULTS
@@ -71,7 +71,7 @@ def write_answer(
     ]
     sentence = capitalize(join_names(parts))
     if accepted:
-        sentence += f", apart from accepted findings ({_count_accepted(accepted)})"
+        sentence += f", apart from accepted findings ({', '.join(map(count_accepted, totals_by_guarantee(accepted)))})"
     return f"{sentence}: {valid.describe_work()}." if valid.operations else f"{sentence}."
 
 
@@ -96,9 +96,3 @@ def _describe_damage(damage: Damage) -> str:
     ]
     symptom = describe_symptom(damage.anomaly) if damage.is_confirmed else "data was missing"
     return f"{symptom} {' or '.join(circumstances) or 'without any fault'}"
-
-
-def _count_accepted(accepted: Sequence[AcceptedDamage]) -> str:
-    guarantees = sorted({damage.guarantee for damage in accepted}, key=severity_rank)
-    totals = (add_up([damage for damage in accepted if damage.guarantee == name]) for name in guarantees)
-    return ", ".join(map(count_accepted, totals))

@@ -51,7 +51,7 @@ class TimedProof:
             self.read = operation_by_index[omission.read]
         self.writer: str = self.write.get("replica") or ""
         self.reader: str = self.read.get("replica") or ""
-        self.change = "delete" if self.write.get("f") == DELETE else "write"
+        self.change, self.pronoun = ("delete", "the delete") if self.write.get("f") == DELETE else ("write", "it")
         self.acknowledged_ns: int | None = self.write.get("return") if self.write.get("type") == "ok" else None
 
     def takeovers(self, since_ns: int | None) -> list[Takeover]:
@@ -88,16 +88,14 @@ def _promoted_without(proof: TimedProof) -> FoundCause | None:
     # n1: write 1   (n1 is fenced, and n2 is promoted)   final read -> null
     if (promoted := proof.promoted_replica()) is None:
         return None
-    change = "the delete" if proof.change == "delete" else "it"
-    return FoundCause(f"{promoted} was promoted without {change}", replicas=(proof.writer, promoted))
+    return FoundCause(f"{promoted} was promoted without {proof.pronoun}", replicas=(proof.writer, promoted))
 
 
 def _took_over(proof: TimedProof) -> FoundCause | None:
     # n1: write 1   (n2 takes over)   final read -> null
     if not is_lasting(proof.finding) or (successor := proof.successor()) is None:
         return None
-    change = "the delete" if proof.change == "delete" else "it"
-    return FoundCause(f"{successor} took over without {change}", replicas=(proof.writer, successor))
+    return FoundCause(f"{successor} took over without {proof.pronoun}", replicas=(proof.writer, successor))
 
 
 def _acknowledged_while_cut_off(proof: TimedProof) -> FoundCause | None:

@@ -7,7 +7,7 @@ from a finding's sentence.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -33,9 +33,14 @@ MAY_MISS_A_CHANGE = frozenset(
 _Operation = Mapping[str, Any]
 
 
+def map_findings(change: Callable[[Finding], Finding], checks: Sequence[CheckResult]) -> list[CheckResult]:
+    """Return the checks with `change` applied to each of their findings."""
+    return [replace(check, findings=list(map(change, check.findings))) for check in checks]
+
+
 def with_facts(checks: Sequence[CheckResult]) -> list[CheckResult]:
     """Return the checks with the facts filled in that their findings show, but do not state."""
-    return [replace(check, findings=list(map(_with_facts, check.findings))) for check in checks]
+    return map_findings(_with_facts, checks)
 
 
 def _with_facts(finding: Finding) -> Finding:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
+from operator import attrgetter
 from typing import Any
 
 from rashomon.faults.cluster import CLIENT
@@ -12,6 +13,7 @@ from rashomon.harness.checkers.run.conditions import CAUGHT_UP
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.history.values import as_integer, plain_text
 
 _MAX_STATUS_AGE_NS = 2_500_000_000
@@ -19,6 +21,7 @@ _MAX_STATUS_AGE_NS = 2_500_000_000
 
 NO_MEMBER = "no member"
 _LAST_VALID_NS = 500_000_000  # how long the final status sample of a replica is assumed to hold
+_status = attrgetter("state", "role", "is_leader", "leader", "term")
 
 
 @dataclass(frozen=True)
@@ -47,10 +50,12 @@ def read_roles(
 
     If a fault kills or pauses a replica, the new state starts at the time of the fault rather than at the next sample.
     """
-    samples: dict[str, list[dict[str, Any]]] = {}
-    for status in statuses:
-        if isinstance(status.get("replica"), str) and as_integer(status.get("time")) is not None:
-            samples.setdefault(plain_text(status["replica"], 40), []).append(status)
+    usable = (
+        status
+        for status in statuses
+        if isinstance(status.get("replica"), str) and as_integer(status.get("time")) is not None
+    )
+    samples = grouped(usable, lambda status: plain_text(status["replica"], 40))
     intervals: list[RoleInterval] = []
     for replica in sorted(samples, key=replica_order):
         ordered = list(_backdate_to_faults(sorted(samples[replica], key=lambda sample: sample["time"]), faults))
@@ -85,10 +90,8 @@ def _intervals(replica: str, samples: Sequence[dict[str, Any]], end: int) -> lis
     intervals: list[RoleInterval] = []
     for sample, ended in zip(samples, ends, strict=True):
         interval = _interval(replica, sample, int(ended))
-        last = intervals[-1] if intervals else None
-        if last is not None and last.ended >= interval.began and _status(last) == _status(interval):
-            intervals.pop()
-            interval = RoleInterval(replica, last.began, interval.ended, *_status(interval), interval.commit_index)
+        if intervals and intervals[-1].ended >= interval.began and _status(intervals[-1]) == _status(interval):
+            interval = replace(interval, began=intervals.pop().began)
         intervals.append(interval)
     return intervals
 
@@ -107,10 +110,6 @@ def _interval(replica: str, sample: dict[str, Any], ended: int) -> RoleInterval:
         term="" if sample.get("term") is None else plain_text(sample["term"], 60),
         commit_index=as_integer(sample.get("commit_index")),
     )
-
-
-def _status(interval: RoleInterval) -> tuple[str, str, bool, str, str]:
-    return interval.state, interval.role, interval.is_leader, interval.leader, interval.term
 
 
 def has_no_majority(replica: str, partition: RecordedInjection, replicas: Iterable[str]) -> bool:

@@ -268,8 +268,7 @@ class GuaranteeEvidence:
             unmet[rules.DECIDED] = "the run did not wait for missing data"
         elif undecided:
             check = undecided[0]
-            doubt = check.sentence if check.verdict == "unknown" else "some keys were not checked"
-            doubt = first_line(doubt)
+            doubt = first_line(check.sentence) if check.verdict == "unknown" else "some keys were not checked"
             if len(doubt) > _MAX_DETAIL_LENGTH:  # keep whole sentences, unless the first is too long
                 doubt = doubt[:_MAX_DETAIL_LENGTH].rpartition(". ")[0] or shorten(doubt, _MAX_DETAIL_LENGTH)
             unmet[rules.DECIDED] = doubt

@@ -14,7 +14,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from rashomon.harness.history.events import SavedHistory
@@ -48,12 +48,12 @@ class LogLine:
 class LogLines:
     """The log lines that a report shows, sorted by time."""
 
-    lines: list[LogLine] = field(default_factory=list)
-    left_out: int = 0
+    lines: list[LogLine]
+    left_out: int
     """The number of log lines that were read but are not shown."""
-    unread: list[str] = field(default_factory=list)
+    unread: list[str]
     """The replicas whose logs are too long to be read completely."""
-    all_lines: list[LogLine] = field(default_factory=list)
+    all_lines: list[LogLine]
     """Every line that was read, with those of each replica in their order."""
 
 
@@ -61,21 +61,18 @@ def read_log_lines(
     run: Path, faults: Sequence[RecordedInjection], limit: int = MAX_LINES, has_virtual_times: bool = False
 ) -> LogLines:
     """Return the most informative log lines of all replicas, with their times. Empty if the run recorded no log times."""
-    result = LogLines()
     lines: list[LogLine] = []
+    unread: list[str] = []
     if has_virtual_times:
-        logs, result.unread = read_virtual_logs(run)
+        logs, unread = read_virtual_logs(run)
         lines = [line for line in virtual_lines(logs) if line.time >= 0]
     for file, samples in logs_with_times(run):
         lines += timed_lines(file, samples)
         if file.stat().st_size > samples[0][0] + MAX_LOG_BYTES:
-            result.unread.append(file.stem)
-    result.all_lines = lines
+            unread.append(file.stem)
     chosen = _most_informative(lines, faults, limit)
-    result.left_out = len(lines) - len(chosen)
     # The sort is stable, so simultaneous lines keep their order.
-    result.lines = sorted(chosen, key=lambda line: line.time)
-    return result
+    return LogLines(sorted(chosen, key=lambda line: line.time), len(lines) - len(chosen), unread, lines)
 
 
 def read_virtual_logs(run: Path) -> tuple[dict[str, list[str]], list[str]]:

@@ -126,9 +126,8 @@ def describe_stall_from_logs(run: Path, replicas: Collection[str], last_success:
 
 def _subject(text: str) -> str:
     """Return what a log line is about: its words without the level and the last word, which often names a state."""
-    pattern = line_pattern(text)
     words = _WORD.findall(line_pattern(_LEVEL.sub(" ", text)))
-    return " ".join(words[:-1]) or pattern
+    return " ".join(words[:-1]) or line_pattern(text)
 
 
 def _lines_before(logs: Sequence[tuple[Path, Sequence[tuple[int, int]]]]) -> Iterator[str]:

@@ -81,8 +81,7 @@ class ShownFindings:
         """Group the findings by cause. The groups are ordered by their first finding."""
         groups: dict[str, FindingGroup] = {}
         for finding in self.findings:
-            description = self.describe_cause(finding)
-            cause = description.text if description else ""
+            cause = (self.describe_cause(finding) or Headline()).text
             groups.setdefault(cause or f"finding {finding.number}", FindingGroup(cause, [])).findings.append(finding)
         return list(groups.values())
 

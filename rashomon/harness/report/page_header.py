@@ -57,11 +57,10 @@ def strongest_model(result: RunResult) -> list[KeyFigure]:
     strongest = result.statistics("consistency").get("strongest")
     if strongest is None:
         return []
-    name = " and ".join(as_sentences(strongest)) or "none"
     return [
         KeyFigure(
             "Strongest model",
-            name,
+            " and ".join(as_sentences(strongest)) or "none",
             "the strongest consistency model (linearizable, sequential or causal) that the history was proved to satisfy",
         )
     ]
@@ -69,10 +68,7 @@ def strongest_model(result: RunResult) -> list[KeyFigure]:
 
 def key_figures(run: RunResult, has_load: bool = True) -> list[KeyFigure]:
     """Return the key figures of a run. Without a steady load, the gaps between its operations mean nothing."""
-    total = run.seconds.total
-    work = run.seconds.work
     faults = "–" if run.faults is None else verified_faults(run) or "none"
-    gap = longest_outage(run)
     gaps = [
         KeyFigure(
             "Failover",
@@ -81,17 +77,17 @@ def key_figures(run: RunResult, has_load: bool = True) -> list[KeyFigure]:
         ),
         KeyFigure(
             "Longest outage",
-            "–" if gap is None else f"{gap:.2f} s",
+            _seconds(longest_outage(run), decimals=2),
             "the longest time without any successful operation",
         ),
     ]
     return [
         *(gaps if has_load else ()),
         KeyFigure("Faults verified", faults, "the faults whose effect was confirmed by a measurement"),
-        KeyFigure("Workload", "–" if work is None else f"{work:.1f} s", "how long clients sent operations"),
+        KeyFigure("Workload", _seconds(run.seconds.work), "how long clients sent operations"),
         KeyFigure(
             "Total time",
-            "–" if total is None else f"{total:.1f} s",
+            _seconds(run.seconds.total),
             "the time from the start of the cluster to the verdict",
         ),
         KeyFigure("Seed", seed_text(run), "the number that determines all random choices of the run"),
@@ -101,6 +97,10 @@ def key_figures(run: RunResult, has_load: bool = True) -> list[KeyFigure]:
             "kind of cluster × number of replicas",
         ),
     ]
+
+
+def _seconds(value: float | None, decimals: int = 1) -> str:
+    return "–" if value is None else f"{value:.{decimals}f} s"
 
 
 def file_figures(run: RunDirectory) -> list[KeyFigure]:

@@ -19,6 +19,7 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
     severity_rank,
 )
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.spec.accept import AcceptEntry, accept_line
 from rashomon.harness.text import counted, join_names
 
@@ -111,6 +112,12 @@ def add_up(damage: Sequence[AcceptedDamage]) -> AcceptedDamage:
     return replace(worst, count=sum(item.count for item in damage))
 
 
+def totals_by_guarantee(damage: Iterable[AcceptedDamage]) -> list[AcceptedDamage]:
+    """Add up the records of each guarantee. The most severe guarantee comes first."""
+    by_guarantee = grouped(damage, attrgetter("guarantee"))
+    return [add_up(by_guarantee[guarantee]) for guarantee in sorted(by_guarantee, key=severity_rank)]
+
+
 def count_accepted(damage: AcceptedDamage) -> str:
     """Return a phrase such as `41 writes`."""
     return counted(damage.count, _NOUN_BY_GUARANTEE.get(damage.guarantee, "finding"))
@@ -132,14 +139,10 @@ def describe_accepted(damage: AcceptedDamage) -> str:
 
 def summarize_accepted(damage: Iterable[AcceptedDamage]) -> list[str]:
     """Return a sentence for each entry that has matched, with its reason."""
-    by_entry: dict[tuple[str, str], dict[str, list[AcceptedDamage]]] = {}
-    for item in damage:
-        by_entry.setdefault((item.entry, item.reason), {}).setdefault(item.guarantee, []).append(item)
-    sentences = []
-    for (_, reason), by_guarantee in by_entry.items():
-        totals = (add_up(by_guarantee[guarantee]) for guarantee in sorted(by_guarantee, key=severity_rank))
-        sentences.append(f"accepted: {'; '.join(map(describe_accepted, totals))}. Reason: {reason}")
-    return sentences
+    return [
+        f"accepted: {'; '.join(map(describe_accepted, totals_by_guarantee(records)))}. Reason: {reason}"
+        for (_, reason), records in grouped(damage, attrgetter("entry", "reason")).items()
+    ]
 
 
 def describe_unmatched(entries: Iterable[AcceptEntry], damage: Iterable[AcceptedDamage]) -> list[str]:

@@ -33,6 +33,7 @@ from rashomon.harness.diagnosis.acceptance.entries import (
 )
 from rashomon.harness.diagnosis.acceptance.revision import Promise, Revision
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts, root_of_failed_start
+from rashomon.harness.diagnosis.facts import map_findings
 from rashomon.harness.diagnosis.fault_kinds import faults_behind, kinds_of_injections
 from rashomon.harness.diagnosis.record import RunEvidence
 from rashomon.harness.history.events import BadHistory, Event
@@ -203,7 +204,7 @@ class RunAcceptance:
             behaviors = [whole] if whole else [need for need in worst if need.subject in kinds]
             return replace(finding, diagnosis=finding.diagnosis and replace(finding.diagnosis, behaviors=behaviors))
 
-        return [replace(check, findings=list(map(completed, check.findings))) for check in checks]
+        return map_findings(completed, checks)
 
 
 def reviser_of_final_reads(

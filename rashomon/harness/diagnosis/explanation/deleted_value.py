@@ -45,9 +45,8 @@ def explain_missed_delete(run: RecordedRun, missed: MissedDelete, value: Sighted
         f"{read.replica} returned {tracer} at {seconds(end_ns(read))}{forwarded_read}.",
     ]
     replicas = list(dict.fromkeys(filter(None, [deleter, source])))
-    lines = list(filter(None, facts))
     return MessageExplanation(
-        "", list(cause.messages), [], cause.phrase, lines, values=[tracer], cause_replicas=replicas
+        "", list(cause.messages), [], cause.phrase, list(filter(None, facts)), values=[tracer], cause_replicas=replicas
     )
 
 

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from rashomon.faults.processes import STILL_STARTING
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, ReplicaExit
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START, PLACE_MARK
+from rashomon.harness.diagnosis.facts import map_findings
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, describe_undoing
@@ -59,7 +60,7 @@ def explain_failed_starts(
     # Another fault, such as a full disk or a wrong clock, may have kept the replica from starting.
     if not all(_only_stops(fault) or recorded_fault_traits(fault.fault).category == "link" for fault in faults):
         return list(checks)
-    return [replace(check, findings=list(map(explained, check.findings))) for check in checks]
+    return map_findings(explained, checks)
 
 
 class RootError(NamedTuple):
@@ -87,20 +88,22 @@ def _unfinished_restart(
     replica: str, crashed_at: int, faults: Sequence[RecordedInjection], history: Iterable[Event]
 ) -> RecordedInjection | None:
     """Return the last fault before a crash, if its replica was still starting and has refused every connection since."""
-    earlier = [fault for fault in faults if replica in fault.targets and fault.began < crashed_at]
-    is_down = bool(earlier) and earlier[-1].healing == "ineffective" and _only_stops(earlier[-1])
-    if not earlier or not (is_down or earlier[-1].healing_detail == STILL_STARTING):
+    last = next((fault for fault in reversed(faults) if replica in fault.targets and fault.began < crashed_at), None)
+    if last is None:
         return None
-    restarted_at = earlier[-1].ended or 0
+    is_down = last.healing == "ineffective" and _only_stops(last)
+    if not (is_down or last.healing_detail == STILL_STARTING):
+        return None
+    restarted_at = last.ended or 0
     errors = [
         str(event.get("error") or "")
         for event in history
         if event.get("replica") == replica and event["type"] != "invoke" and isinstance(event["process"], int)
         if restarted_at < event["time"] < crashed_at
     ]
-    states = [row.get("state") for row in earlier[-1].healing_measurements if row.get("replica") == replica]
+    states = [row.get("state") for row in last.healing_measurements if row.get("replica") == replica]
     is_known = errors or (is_down and "down" in states)
-    return earlier[-1] if is_known and all(OperationError.parse(error).while_connecting for error in errors) else None
+    return last if is_known and all(OperationError.parse(error).while_connecting for error in errors) else None
 
 
 def _has_same_error(fault: RecordedInjection, crash: ReplicaExit) -> bool:
@@ -146,18 +149,13 @@ def _survived_kills(replica: str, faults: Sequence[RecordedInjection]) -> list[R
     ]
 
 
-def _has_survived_loss(replica: str, error: str, faults: Sequence[RecordedInjection]) -> bool:
-    """Return whether a replica has started after losing unsynced bytes of a file that its later error names."""
-    survived = _survived_kills(replica, faults)
-    return any(_names(error, name) for fault in survived for name, _ in _lost_files(replica, fault))
-
-
 def _explain(
     replica: str, fault: RecordedInjection, error: str, faults: Sequence[RecordedInjection], history: Iterable[Event]
 ) -> MessageExplanation:
     facts = [fault.held.describe_as_last()] if fault.held else []
     event = "a crash" if fault.held else fault.title
     cause = f"{replica} could not start again after {event}{' with a power loss' if fault.is_power_loss else ''}"
+    survived = _survived_kills(replica, faults)
     effect = ""
     if any(_names(error, name) for name in fault.partial_files(replica)):
         effect = "left a file partly written"
@@ -174,10 +172,10 @@ def _explain(
                 f". {list_names(early)} {'date' if early[1:] else 'dates'} from before the first request, so this takes a "
                 "power loss soon after the set-up"
             )
-        if named and not _has_survived_loss(replica, error, faults):
+        if named and not any(_names(error, name) for kill in survived for name, _ in _lost_files(replica, kill)):
             effect = "discarded its unsynced writes"
         facts = [" ".join([*facts, f"{loss}."])]  # several facts would replace the replica's own error
-    if effect and _survived_kills(replica, faults):
+    if effect and survived:
         cause = f"{replica} could not start after a power loss had {effect}"
     kind = _cause_kind(error)
     failed = _exited_before_serving(kind, fault.healing_at or 0, history)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict, deque
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -30,6 +30,7 @@ from rashomon.harness.diagnosis.explanation.recorded_findings import (
 )
 from rashomon.harness.diagnosis.explanation.store_accesses import StoreAccesses
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCause, Traffic
+from rashomon.harness.diagnosis.facts import map_findings
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.operations import HistoryOperation, grouped, indexed, pair_events
@@ -84,10 +85,8 @@ def _best_explained_first(findings: Sequence[Finding]) -> list[Finding]:
         # Responses that are mixed up between keys also look like stale reads.
         return finding.other_key is not None, frequency, bool(explanation.cause), bool(explanation.facts)
 
-    ranked_by_damage: dict[str, deque[Finding]] = defaultdict(deque)
-    for finding in sorted(findings, key=quality, reverse=True):
-        ranked_by_damage[damage(finding)].append(finding)
-    return [ranked_by_damage[damage(finding)].popleft() for finding in findings]
+    ranked_by_damage = grouped(sorted(findings, key=quality, reverse=True), damage)
+    return [ranked_by_damage[damage(finding)].pop(0) for finding in findings]
 
 
 def _explainable(checks: Sequence[CheckResult]) -> list[Finding]:
@@ -110,9 +109,7 @@ def _with_explanations(
     checks: Sequence[CheckResult], findings: Iterable[Finding], explain: Callable[[Finding], Finding]
 ) -> list[CheckResult]:
     explained = {id(finding): explain(finding) for finding in findings}
-    return [
-        replace(check, findings=[explained.get(id(finding), finding) for finding in check.findings]) for check in checks
-    ]
+    return map_findings(lambda finding: explained.get(id(finding), finding), checks)
 
 
 class _FindingExplainer:
@@ -190,7 +187,8 @@ class _FindingExplainer:
             context = list(proof_messages.sent_between(traffic, proof))
             cause = stores.overwrite_of(requests, focus) or stores.stale_read(of_last, focus)
         else:  # the read is wrong because of the state that its node had learned
-            context = [] if of_last else _exchanges(proof_messages.received_before(traffic, last))
+            received = [] if of_last else proof_messages.received_before(traffic, last)
+            context = [part for message in received for part in message.exchange]
             cause = stores.overwrite_before(of_last or context) or stores.stale_read(of_last or context, focus)
             if (
                 cause is None and type(last.result) is int and last.replica
@@ -225,7 +223,3 @@ class _FindingExplainer:
 def _unspread(finding: Finding) -> Omission | None:
     """Return the omission of a finding whose nodes must pass each update on. A register's node may ask others instead."""
     return finding.omission if finding.checker in (EventualSet.name, EventualCounter.name) else None
-
-
-def _exchanges(messages: Iterable[SentMessage]) -> list[SentMessage]:
-    return [part for message in messages for part in message.exchange]

@@ -51,7 +51,7 @@ def _unless_rolled_back(path: WritePath, restart: FoundCause) -> FoundCause:
     A replica that has acknowledged a write while it was cut off may give it up as soon as it reaches the others again.
     """
     # (n1 is cut off)   n1: write 1   (the partition ends)   (all restart)   final read -> null
-    timeline = path.run.timeline
+    timeline = path.timeline
     partitions = cutting_off(path.value.traffic.faults, path.origin, path.peers, path.origin_ns, path.proved_ns)
     healed_ns = min((fault.healing_or_never for fault in partitions), default=math.inf)
     stops = [
@@ -74,7 +74,7 @@ def _unless_rolled_back(path: WritePath, restart: FoundCause) -> FoundCause:
 
 def older_write_repeated(path: WritePath) -> FoundCause | None:
     # n2: write 1, forwarded to n1   n1: write 2   (n2 forwards 1 again)   n1: read -> 1
-    if path.older is None or path.source not in path.holders(path.read_end_ns):
+    if path.older is None or path.source not in path.holders_at_read:
         return None
     return forwarded_twice(path.run, path.older, path.missed.write.call_ns, path.read_end_ns)
 
@@ -102,17 +102,13 @@ def too_few_copies(path: WritePath) -> FoundCause | None:
 def _only_restart_equal_replicas(path: WritePath) -> bool:
     """Return whether each fault stops all replicas, and none has a role. More copies of the write might be lost as well."""
     faults = faults_behind(path.value.traffic.faults, path.missed.write.call_ns, path.read_end_ns)
-    return (
-        bool(faults)
-        and not path.run.timeline.has_roles
-        and all(stops_all(fault, path.run.replicas) for fault in faults)
-    )
+    return bool(faults) and not path.timeline.has_roles and all(stops_all(fault, path.run.replicas) for fault in faults)
 
 
 def _describe_successor(path: WritePath) -> str:
     """Return a clause if the origin got the write as a leader, but had been replaced before it acknowledged the write."""
-    since = path.run.timeline.leading_since(path.origin, path.origin_ns)
-    takeovers = [] if since is None else path.run.timeline.takeovers(since, path.proved_ns)
+    since = path.timeline.leading_since(path.origin, path.origin_ns)
+    takeovers = [] if since is None else path.timeline.takeovers(since, path.proved_ns)
     successors = [takeover.replica for takeover in takeovers if takeover.noticed_ns <= path.proved_ns]
     is_replaced = successors and successors[-1] != path.origin
     return f", and after {successors[-1]} had replaced it as the leader" if is_replaced else ""
@@ -121,7 +117,7 @@ def _describe_successor(path: WritePath) -> str:
 def _would_majority_have_helped(path: WritePath) -> bool:
     """Return whether the write still had too few copies when that mattered: at a takeover, at a stale read, or for good."""
     # n1: write 1   1 to n2   n3: read -> null       no: a majority had the write before the read
-    is_origin_isolated = path.run.timeline.is_isolated(path.origin, path.peers, path.origin_ns, path.proved_ns)
+    is_origin_isolated = path.timeline.is_isolated(path.origin, path.peers, path.origin_ns, path.proved_ns)
     needed_ns = _END_NS if path.is_lost else path.read.call_ns
     copies = path.copies(path.takeover.earliest_ns if path.takeover else needed_ns)
     if len(copies) > 1 and path.is_majority(copies):
@@ -137,7 +133,7 @@ def _would_majority_have_helped(path: WritePath) -> bool:
     if not path.lacks(path.source, path.read.call_ns):  # a message may have hidden a copy
         return False
     # A majority would not have included a reader that was cut off.
-    return is_origin_isolated or not path.run.timeline.is_isolated(
+    return is_origin_isolated or not path.timeline.is_isolated(
         path.source, path.peers, path.origin_ns, path.read.call_ns
     )
 
@@ -145,7 +141,7 @@ def _would_majority_have_helped(path: WritePath) -> bool:
 def _was_deposed(path: WritePath) -> bool:
     """Return whether the origin may have given up the write to another leader, which would have kept a copy."""
     # n1: write 1   n1: final read -> null       no: n1 has led throughout, so it has dropped the write by itself
-    timeline = path.run.timeline
+    timeline = path.timeline
     if all(timeline.restart(node, path.origin_ns, path.read_end_ns) for node in path.peers):
         return False
     return timeline.was_replaced(path.origin, path.missed.write.call_ns, path.read_end_ns, path.run.values.operations)
@@ -153,7 +149,7 @@ def _was_deposed(path: WritePath) -> bool:
 
 def _restarted(path: WritePath, last_ns: float) -> list[str]:
     """Return the nodes that got the write and then restarted, both by a time."""
-    return [node for node, since in path.holders(last_ns).items() if path.run.timeline.restart(node, since, last_ns)]
+    return [node for node, since in path.holders(last_ns).items() if path.timeline.restart(node, since, last_ns)]
 
 
 def _may_have_lost(path: WritePath, last_ns: float) -> list[str]:
@@ -164,9 +160,9 @@ def _may_have_lost(path: WritePath, last_ns: float) -> list[str]:
 def never_repaired(path: WritePath) -> FoundCause | None:
     """The write did not reach the source after a fault, although a replica that has it never restarted."""
     # (n3 is cut off)   n1: write 1   (the partition ends)   n3: final read -> null
-    if not path.may_lag or len(_restarted(path, path.read_end_ns)) == len(path.holders(path.read_end_ns)):
+    if not path.may_lag or len(_restarted(path, path.read_end_ns)) == len(path.holders_at_read):
         return None
-    if not (path.read.is_final and path.is_source_known and path.lacks(path.source, path.read_end_ns)):
+    if not (path.read.is_final and path.never_reached_source):
         return None
     fault = path.update(path.source).hindrance()
     when = f", even after {fault.title} had ended" if fault else ""
@@ -179,7 +175,7 @@ def elected_without_write(path: WritePath) -> FoundCause | None:
         return None
     holders = {node: since for node, since in path.holders(takeover.noticed_ns).items() if node in path.peers}
     restarted = [node for node in _may_have_lost(path, takeover.noticed_ns) if node in holders]
-    is_promoted = any(takeover.replica == promotion.new_primary for promotion in path.run.timeline.promotions)
+    is_promoted = any(takeover.replica == promotion.new_primary for promotion in path.timeline.promotions)
     phrase = f"{takeover.replica} {'was promoted' if is_promoted else 'took over'} without the write"
     kind = ""
     if restarted:
@@ -196,12 +192,12 @@ def elected_without_write(path: WritePath) -> FoundCause | None:
 def lost_by_all_holders(path: WritePath) -> FoundCause | None:
     """The write is gone. Every node with it has restarted, and none has passed it on to the source, which it could reach."""
     # n1: write 1   1 to n2   (n1 and n2 restart)   n3: final read -> null
-    holders = path.holders(path.read_end_ns)
+    holders = path.holders_at_read
     if not path.is_gone or path.source in path.since_by_holder or not holders.keys() & {*path.heard}:
         return None
     if len(_may_have_lost(path, path.read.call_ns)) < len(holders):
         return None
-    if not (path.is_source_known and path.lacks(path.source, path.read_end_ns)):
+    if not path.never_reached_source:
         return None
     keepers = name_replicas(path.keepers(path.read_end_ns))
     phrase = f"{keepers} had received the write and restarted, and it never reached {path.source}"
@@ -224,7 +220,7 @@ def older_value_kept_in_backlog(path: WritePath) -> FoundCause | None:
 def missing_after_restarts(path: WritePath) -> FoundCause | None:
     """All nodes with the write have restarted since it was last seen. It is gone, or one of them responded without it."""
     # n1: write 1   1 to n2 and n3   (all restart)   n1: read -> null, after a request to n2
-    holders = path.holders(path.read_end_ns)
+    holders = path.holders_at_read
     suspects = [node for node in holders if not path.has_kept(node)]
     responders = [node for node in suspects if node in path.consulted and path.has_responded_without_write(node)]
     is_gone = path.is_gone and len(suspects) == len(holders)
@@ -234,7 +230,7 @@ def missing_after_restarts(path: WritePath) -> FoundCause | None:
         return None
     sent = (message.time_ns for message in path.value.messages if message.time_ns <= path.read_end_ns)
     seen_ns = max([path.origin_ns, *sent, *(read.call_ns for read in path.earlier_reads)])
-    timeline = path.run.timeline
+    timeline = path.timeline
     stops = [stop for node in holders if (stop := timeline.restart(node, seen_ns, path.read_end_ns))]
     if len(stops) < len(holders):
         return None
@@ -246,7 +242,7 @@ def missing_after_restarts(path: WritePath) -> FoundCause | None:
 
 def _has_discarded(path: WritePath, stop: Stop) -> bool:
     """Return whether a power loss removed the write's value from the files of the node that it stopped."""
-    stored = StoredValue.at(path, path.run.timeline.fault_of(stop))
+    stored = StoredValue.at(path, path.timeline.fault_of(stop))
     return stored is not None and stored.is_discarded(stop.node)
 
 
@@ -254,11 +250,11 @@ def state_without_write_prevailed(path: WritePath) -> FoundCause | None:
     """No takeover was seen after the write, but the state of a replica that had missed it has prevailed."""
     # (n3 is cut off)   n1: write 1   1 to n2   (the partition ends)   n3: final read -> null
     source = path.source
-    timeline = path.run.timeline
-    if not (path.is_lost and path.is_source_known and path.lacks(source, path.read_end_ns)):
+    timeline = path.timeline
+    if not (path.is_lost and path.never_reached_source):
         return None
-    if _is_lost_later(path):
-        return None
+    if any(timeline.restart(node, path.read_end_ns, _END_NS) for node in path.holders_at_read):
+        return None  # the read may only have been stale
     if leaders := timeline.describe_rivals((path.origin, source), path.proved_ns):
         return FoundCause(f"{leaders}, and the write never reached {source}")
     holders = path.copies(path.proved_ns)
@@ -270,11 +266,6 @@ def state_without_write_prevailed(path: WritePath) -> FoundCause | None:
     if restarted := _restarted(path, path.read_end_ns):
         phrase += f", after {name_replicas(restarted)} had restarted"
     return FoundCause(phrase, _ADD_ROLES)
-
-
-def _is_lost_later(path: WritePath) -> bool:
-    """Return whether the read may only have been stale, because a node with the write restarted after the read."""
-    return any(path.run.timeline.restart(node, path.read_end_ns, _END_NS) for node in path.holders(path.read_end_ns))
 
 
 def _outdated_quorum(path: WritePath) -> FoundCause | None:
@@ -308,8 +299,8 @@ def not_received(path: WritePath) -> FoundCause | None:
         return FoundCause(f"{source} {action} {outage}", kind=NOT_RECEIVED)
     if path.lacks(source, path.read_end_ns):
         phrase = f"{source} {action if not path.heard else 'answered'} before the write had reached it"
-        leaders = path.run.timeline.describe_rivals((path.origin, source), path.proved_ns)
-        if leaders and path.run.timeline.may_lead(source, path.read.call_ns):
+        leaders = path.timeline.describe_rivals((path.origin, source), path.proved_ns)
+        if leaders and path.timeline.may_lead(source, path.read.call_ns):
             phrase = f"{leaders}, and {phrase}"
         return FoundCause(phrase, kind=NOT_RECEIVED)
     return (
@@ -336,7 +327,7 @@ def missing_after_receipt(path: WritePath) -> FoundCause | None:
     # n1: write 1   1 to n2   (n2 restarts, or not)   n2: read -> null
     source = path.source
     read_ns = path.read.call_ns
-    timeline = path.run.timeline
+    timeline = path.timeline
     if not path.is_source_known or source not in path.holders(read_ns - path.run.uncertainty_ns):
         return None
     holders = path.holders(read_ns)
@@ -376,8 +367,8 @@ def _between_leaders(path: WritePath, arrival_ns: float) -> FoundCause | None:
     """The origin and the source both claimed to lead. The write came from the former leader, or went to it."""
     # (n2 takes over, and n1 still leads)   n1: write 1   1 to n2   n2: read -> null
     source, origin = path.source, path.origin
-    source_since = path.run.timeline.leading_since(source, arrival_ns)
-    origin_since = path.run.timeline.leading_since(origin, path.origin_ns)
+    source_since = path.timeline.leading_since(source, arrival_ns)
+    origin_since = path.timeline.leading_since(origin, path.origin_ns)
     if source == origin or source_since is None or origin_since is None or source_since == origin_since:
         return None
     line = f"{origin} was a leader when it got the write, and {source} was a leader when the write arrived."
@@ -392,7 +383,7 @@ def _older_arrived_later(path: WritePath) -> FoundCause | None:
     if older is None:
         return None
     arrivals = [message.arrival_ns for message in path.value.arrivals(source, path.read_end_ns)]
-    newer_ns = max([path.holders(path.read_end_ns)[source], *arrivals])
+    newer_ns = max([path.holders_at_read[source], *arrivals])
     copies = older.arrivals(source, path.read.call_ns)
     late = (
         copy

@@ -24,7 +24,7 @@ from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.history.events import Event, last_time
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.functions import DELETE
-from rashomon.harness.history.operations import HistoryOperation, pair_events
+from rashomon.harness.history.operations import HistoryOperation, indexed, pair_events
 from rashomon.harness.history.tracers import tracers_in
 
 _REPEATED_WRITES = (
@@ -58,12 +58,9 @@ def is_about_a_value(finding: Finding) -> bool:
 
 class RecordingExplainer:
     def __init__(self, cluster: RecordedCluster, history: Sequence[Event]) -> None:
-        paired = pair_events(history)
-        operations = paired.with_failed()
+        operations = pair_events(history).with_failed()
         self._cluster = cluster
-        self._operation_by_index: dict[int | None, HistoryOperation] = {
-            operation.index: operation for operation in operations
-        }
+        self._operation_by_index: Mapping[Any, HistoryOperation] = indexed(operations)
         self._values = WrittenValues(operations, history)
         self._faults = find_injections(history)
         self._end_ns = last_time([*history[-1:], *cluster.statuses])

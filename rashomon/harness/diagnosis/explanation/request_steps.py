@@ -55,7 +55,10 @@ def attribute_findings(
             (anomaly,) = anomalies_of([replace(check, findings=[finding])])
             step, is_direct = _suspect(finding, steps)
             period = _period(finding, step, spec) if step else ""
-            is_confirmed = anomaly in spec.absent_without_faults and _could_cause(only_step, finding)
+            was_in_time = only_step is not None and (
+                finding.prefix_end is None or only_step.began <= finding.prefix_end
+            )
+            is_confirmed = was_in_time and anomaly in spec.absent_without_faults
             rank = is_confirmed, step is not None and period in ("", _DOWN), is_direct or bool(period)
             ranked.append((rank, anomaly, StepFinding(finding, only_step if is_confirmed else step, is_confirmed)))
     best: dict[str, StepFinding] = {}
@@ -66,8 +69,11 @@ def attribute_findings(
 
 def name_confirmed_step(spec: RunSpec, checks: Sequence[CheckResult], history: Sequence[Event]) -> list[CheckResult]:
     """Return the checks with the cause added to the findings whose step is confirmed. These findings come first."""
-    confirmed = [found for found in attribute_findings(spec, checks, history).values() if found.is_confirmed]
-    steps = {id(found.finding): found.step for found in confirmed}
+    steps = {
+        id(found.finding): found.step
+        for found in attribute_findings(spec, checks, history).values()
+        if found.is_confirmed
+    }
 
     def explained(finding: Finding) -> Finding:
         step = steps.get(id(finding))
@@ -77,11 +83,6 @@ def name_confirmed_step(spec: RunSpec, checks: Sequence[CheckResult], history: S
         replace(check, findings=[*map(explained, sorted(check.findings, key=lambda finding: id(finding) not in steps))])
         for check in sorted(checks, key=lambda check: steps.keys().isdisjoint(map(id, check.findings)))
     ]
-
-
-def _could_cause(step: TriedStep | None, finding: Finding) -> bool:
-    """Return whether a step was tried before the violation was complete."""
-    return step is not None and (finding.prefix_end is None or step.began <= finding.prefix_end)
 
 
 def _suspect(finding: Finding, steps: Sequence[TriedStep]) -> tuple[TriedStep | None, bool]:

@@ -102,7 +102,7 @@ class StoredValue:
 def describe_stored_value(path: WritePath) -> str:
     """Describe the files at the first kill of a node with the write since the write was last seen, or return ""."""
     seen_ns = max([path.proved_ns, *(read.call_ns for read in path.earlier_reads)])
-    timeline = path.run.timeline
+    timeline = path.timeline
     stops = filter(None, (timeline.restart(node, seen_ns, path.read_end_ns) for node in path.keepers(path.read_end_ns)))
     stop = min(stops, key=lambda stop: stop.time_ns, default=None)
     stored = stop and StoredValue.at(path, timeline.fault_of(stop))

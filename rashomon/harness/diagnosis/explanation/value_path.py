@@ -62,7 +62,7 @@ def _describe_write(path: WritePath) -> str:
 def _describe_route(path: WritePath) -> tuple[str, list[SentMessage]]:
     """Return a line about the nodes that the write has reached, and the messages that show it."""
     node = path.takeover.replica if path.takeover else path.source
-    holders = path.holders(path.read_end_ns)
+    holders = path.holders_at_read
     others = [other for other in holders if other not in (node, path.origin)]
     first_arrivals = [path.value.arrivals(other, holders[other])[-1] for other in others]
     times = [f"{other} at {seconds(holders[other])}" for other in others[:_MAX_LISTED]]
@@ -110,10 +110,10 @@ def _describe_changes(path: WritePath) -> str:
 
 def _describe_disks(path: WritePath) -> str:
     """Name the nodes that got the write while their disks were failing, and restarted afterwards."""
-    timeline = path.run.timeline
+    timeline = path.timeline
     fault_by_node = {
         node: fault.title
-        for node, since_ns in path.holders(path.read_end_ns).items()
+        for node, since_ns in path.holders_at_read.items()
         if node in path.keepers(path.read_end_ns)
         if timeline.restart(node, since_ns, path.read_end_ns) and (fault := timeline.disk_failure(node, since_ns))
     }

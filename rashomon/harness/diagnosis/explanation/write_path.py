@@ -13,10 +13,10 @@ from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate,
 from rashomon.harness.diagnosis.explanation.packets.carriers import SightedValue
 from rashomon.harness.diagnosis.explanation.packets.recorded_run import RecordedRun
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
-from rashomon.harness.diagnosis.explanation.traffic import Stop, seconds
+from rashomon.harness.diagnosis.explanation.traffic import seconds
 from rashomon.harness.diagnosis.explanation.written_values import LATE_REPLY_NS, MissedWrite
 from rashomon.harness.diagnosis.timeline import Takeover
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, grouped
 from rashomon.harness.text import join_names
 
 JUST_RESUMED_NS = 100_000_000
@@ -40,6 +40,7 @@ class WritePath:
     def __post_init__(self) -> None:
         self.is_gone = self.is_lost or self.anomaly in (MISSING_WRITE, MISSING_DELETE)
         """Whether the write is lost, or was still missing when the run stopped waiting for it."""
+        self.timeline = self.run.timeline
         self.read = self.missed.observer
         self.read_end_ns = end_ns(self.read)
         self.proved_ns = end_ns(self.missed.witness)
@@ -53,7 +54,6 @@ class WritePath:
 
     def has_responded(self, node: str) -> bool:
         """Return whether a node responded to the reader during the read, and with the read's result if that is visible."""
-        first_ns, last_ns = self.read.call_ns, self.read_end_ns
         if self.read.value is not None:
             return node in self.run.responders(self.read, self.reader)
         if self._has_sent_write(node):
@@ -61,8 +61,16 @@ class WritePath:
         if self.older is None:
             has_other_result = self.read.result is None and self.run.has_got_value(self.read, self.reader, node)
             return node in self.run.responders(self.read, self.reader) and not has_other_result
-        messages = (message for message in self.older.traffic.messages if first_ns <= message.arrival_ns <= last_ns)
-        return any((message.source, message.target) == (node, self.reader) for message in messages)
+        return node in self._senders_of_older
+
+    @property
+    def _senders_of_older(self) -> set[str]:
+        """The nodes from which the reader got the older value during the read."""
+        return {
+            message.source
+            for message in (self.older.traffic.messages if self.older else ())
+            if message.target == self.reader and self.read.call_ns <= message.arrival_ns <= self.read_end_ns
+        }
 
     def has_responded_without_write(self, node: str) -> bool:
         """Return whether a node's response shows that it lacked the write. The reader may have returned another value."""
@@ -81,7 +89,7 @@ class WritePath:
 
     def has_kept(self, node: str) -> bool:
         """Return whether a node served or sent the write after its last restart before the read, without receiving it again."""
-        stops = (stop for stop in self.run.timeline.stops if stop.node == node and stop.back_ns <= self.read_end_ns)
+        stops = (stop for stop in self.timeline.stops if stop.node == node and stop.back_ns <= self.read_end_ns)
         stop_ns = max((stop.time_ns for stop in stops), default=math.inf)
         copies = [message for message in self.value.traffic.messages if not self.value.is_with_other_use(message)]
         arrivals = (message.arrival_ns for message in (*copies, *self.value.messages) if message.target == node)
@@ -105,6 +113,11 @@ class WritePath:
 
     def holders(self, last_ns: float) -> dict[str, float]:
         return {node: since for node, since in self.since_by_holder.items() if since <= last_ns or node == self.origin}
+
+    @cached_property
+    def holders_at_read(self) -> dict[str, float]:
+        """The holders by the end of the read."""
+        return self.holders(self.read_end_ns)
 
     def keepers(self, last_ns: float) -> list[str]:
         """Return the nodes that had the write by a time, without an origin that seems to have only passed it on."""
@@ -143,7 +156,7 @@ class WritePath:
     def may_have_relayed(self) -> bool:
         """Whether the origin may have passed the write on without keeping it, which only roles would show."""
         receivers = {message.target for message in self.value.messages if message.source == self.origin}
-        if self.run.timeline.has_roles or self.value.arrivals(self.origin, self.read.call_ns):
+        if self.timeline.has_roles or self.value.arrivals(self.origin, self.read.call_ns):
             return False
         is_partial = self.run.replication_factor(self.peers) < len(self.peers)
         return bool(receivers) if is_partial else len(receivers) == 1 < len(self.peers) - 1
@@ -151,14 +164,14 @@ class WritePath:
     @cached_property
     def takeover(self) -> Takeover | None:
         """The replica that became the leader without the write, and had not received it by the time of the read."""
-        takeovers = self.run.timeline.takeovers(self.missed.write.call_ns, self.read_end_ns)
+        takeovers = self.timeline.takeovers(self.missed.write.call_ns, self.read_end_ns)
         last_shown_ns = max((read.call_ns for read in self.earlier_reads), default=0)
         for takeover, following in zip_longest(takeovers, takeovers[1:]):
             if following and following.noticed_ns < last_shown_ns:  # the write has survived this leader
                 continue
             is_in_time = takeover.noticed_ns <= self.read_end_ns or takeover.replica == self.source
             until_ns = min(takeover.noticed_ns, self.read_end_ns)
-            lacks = takeover.replica not in self.holders(self.read_end_ns) and self.lacks(takeover.replica, until_ns)
+            lacks = takeover.replica not in self.holders_at_read and self.lacks(takeover.replica, until_ns)
             if is_in_time and lacks and takeover.replica in self.peers:
                 return takeover
         return None
@@ -166,7 +179,7 @@ class WritePath:
     @cached_property
     def heard(self) -> list[str]:
         """The nodes whose data the source can have read during the read. A paused replica reads its input afterwards."""
-        pause = self.run.timeline.pause(self.source, self.read.call_ns - JUST_RESUMED_NS, self.read_end_ns)
+        pause = self.timeline.pause(self.source, self.read.call_ns - JUST_RESUMED_NS, self.read_end_ns)
         first_ns = min(pause.begun_at, self.read.call_ns) if pause else self.read.call_ns
         return self.run.senders(self.source, first_ns, self.read_end_ns)
 
@@ -193,13 +206,14 @@ class WritePath:
             return True
         if self.heard and self.value.hides_key():  # a forwarded read would go unnoticed
             return False
-        messages = self.older.traffic.messages if self.older and self.read.value is None else ()
-        first_ns, last_ns = self.read.call_ns, self.read_end_ns
-        has_got_result = any(
-            message.target == self.reader and first_ns <= message.arrival_ns <= last_ns for message in messages
-        )
+        has_got_result = self.read.value is None and self._senders_of_older
         may_forward = self.source == self.origin and self.may_have_relayed
         return not (self.consulted or has_got_result or may_forward)
+
+    @property
+    def never_reached_source(self) -> bool:
+        """Whether the source is known, and had certainly not received the write by the end of the read."""
+        return self.is_source_known and self.lacks(self.source, self.read_end_ns)
 
     @property
     def read_name(self) -> str:
@@ -207,12 +221,9 @@ class WritePath:
 
     def describe_stops(self, since_by_node: Mapping[str, float]) -> str:
         """Say which of these nodes stopped between the time at which they got the write and the read."""
-        stops_by_verb: dict[str, list[Stop]] = {}
-        for node, since_ns in since_by_node.items():
-            if stop := self.value.traffic.first_stop(node, since_ns, self.read_end_ns):
-                stops_by_verb.setdefault(stop.verb, []).append(stop)
+        firsts = (self.value.traffic.first_stop(node, since, self.read_end_ns) for node, since in since_by_node.items())
         clauses = []
-        for verb, stops in stops_by_verb.items():
+        for verb, stops in grouped(filter(None, firsts), lambda stop: stop.verb).items():
             predicate = (
                 f"{verb} at" if len(stops) == 1 else f"{verb.replace('was ', 'were ').replace(' its ', ' their ')} by"
             )

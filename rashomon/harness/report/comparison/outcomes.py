@@ -11,6 +11,7 @@ import math
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
+from operator import attrgetter
 from typing import Literal, NamedTuple
 
 from rashomon.harness.history.events import Event
@@ -121,12 +122,12 @@ def _pair_operations(
 
     An unmatched operation can change the results of all later operations, so these say nothing about the systems.
     """
-    left_by_process, right_by_process = _by_process(first), _by_process(second)
+    left_by_process, right_by_process = (grouped(run, attrgetter("displayed.process")) for run in (first, second))
     equal: list[Pair] = []
     different: list[Pair] = []
     left_end = right_end = math.inf
     for process in left_by_process | right_by_process:
-        for left, right in zip_longest(left_by_process.get(process, ()), right_by_process.get(process, ())):
+        for left, right in zip_longest(left_by_process[process], right_by_process[process]):
             if left and right and left.request == right.request:
                 equal.append((left, right))
                 continue
@@ -146,7 +147,3 @@ def _pair_operations(
     return sorted(shared, key=lambda pair: min(operation.displayed.returned or 0 for operation in pair)), next(
         mismatches, None
     )
-
-
-def _by_process(operations: Sequence[ComparedOperation]) -> dict[str, list[ComparedOperation]]:
-    return grouped(operations, lambda operation: operation.displayed.process)

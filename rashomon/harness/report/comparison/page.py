@@ -115,7 +115,7 @@ def _compare_outcomes(runs: tuple[ComparedRun, ComparedRun]) -> OutcomeCompariso
 
 def _find_event(run: ComparedRun, operation: ComparedOperation, at_reply: bool) -> Line | None:
     """Return the event that shows the outcome of an operation, or its request if there was no reply or `at_reply` is false."""
-    (displayed, invocation, completion), narrator = operation, Narrator(None, detailed=False)
+    (displayed, invocation, completion), narrator = operation, Narrator(detailed=False)
     during = [line for line in run.events if displayed.call <= line.time_ns <= (displayed.returned or 0)]
     if not during:  # the operation never reached a replica
         return None

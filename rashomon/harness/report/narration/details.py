@@ -9,7 +9,6 @@ The protocol's `background_messages` are omitted. A repeated line is shown once,
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 
@@ -18,6 +17,7 @@ from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.deliveries import Delivery, is_send_between_replicas
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.history.responses import with_responses
 from rashomon.harness.history.values import plain_text
 from rashomon.harness.report.narration.events import (
@@ -59,7 +59,7 @@ def narrate_details(
     """
     if protocol is None:
         return _narrate_programs(list(trace), events, until_ns)
-    narrator = Narrator(protocol, detailed=True, explained_invariant=explained_invariant)
+    narrator = Narrator(protocol, explained_invariant=explained_invariant)
     # The trace already has the kills, pauses and wipes.
     faults = (
         fault
@@ -110,7 +110,7 @@ def narrate_servers(
     Of a long run, only the operations on `keys` are shown.
     """
     history, other_operations = focus_on_keys(history, keys)
-    narrator = Narrator(None, detailed=True)
+    narrator = Narrator()
     log_lines, left_out = select_log_lines(logs, 0, until_ns)
     events = server_events(history, statuses, None, log_lines, narrator, until_ns)
     lines = _folded_lines(events, narrator, MAX_LINES, until_ns)
@@ -183,17 +183,10 @@ def _join_appends(lines: Iterable[Line], narrator: Narrator) -> Iterator[Line]:
 def _count_repeated_lines(lines: Iterable[Line]) -> list[Line]:
     """Merge repeated lines within each section (see `_MILESTONES`) into one line that shows their count."""
     shown: list[Line] = []
-    indexes: dict[str, int] = {}
-    counts: Counter[int] = Counter()
-    for line in lines:
-        is_milestone = line.kind in _MILESTONES
+    for is_milestone, section in groupby(lines, lambda line: line.kind in _MILESTONES):
         if is_milestone:
-            indexes.clear()
-        index = len(shown) if is_milestone else indexes.setdefault(line.text, len(shown))
-        counts[index] += 1
-        if index == len(shown):
-            shown.append(line)
-    return [
-        line if counts[index] == 1 else line._replace(text=f"{line.text} [{counts[index]} times]")
-        for index, line in enumerate(shown)
-    ]
+            shown += section
+        else:
+            for first, *repeats in grouped(section, lambda line: line.text).values():
+                shown.append(first._replace(text=f"{first.text} [{len(repeats) + 1} times]") if repeats else first)
+    return shown

@@ -222,7 +222,7 @@ def _describe_fault(
         kind = fault.fault if key == "inject" else HEALING_STEPS[fault.fault]
         # A real process has died or restarted before the nemesis has finished, so the effects would precede their cause.
         began_ns = fault.begun_at if key == "inject" else fault.healing_at or time_ns
-        process_narrator = Narrator(None, detailed=fault.lost_unsynced_data and key == "inject")
+        process_narrator = Narrator(detailed=fault.lost_unsynced_data and key == "inject")
         lines = [process_narrator.replica_event(began_ns, replica, kind) for replica in fault.targets]
         return [StoryEvent(line, process_state=_PROCESS_STATES[kind]) for line in lines]
     phrase = narrator.fault_begins if key == "inject" else narrator.fault_ends

@@ -75,7 +75,9 @@ class Narrator:
     knows_routine_messages = True
     """Whether a message's type shows that the message is routine. A program's `heartbeat` may carry anything."""
 
-    def __init__(self, protocol: type[Protocol] | None, detailed: bool, explained_invariant: str | None = None) -> None:
+    def __init__(
+        self, protocol: type[Protocol] | None = None, detailed: bool = True, explained_invariant: str | None = None
+    ) -> None:
         self._protocol = protocol
         self._detailed = detailed
         self._explained_invariant = explained_invariant
@@ -224,14 +226,11 @@ class ProgramNarrator(Narrator):
 
     knows_routine_messages = False
 
-    def __init__(self) -> None:
-        super().__init__(None, detailed=True)
-
     def describe_message(self, message: Fields) -> str:
         return describe_body(message)
 
     def replica_event(self, time_ns: int, replica: str, kind: str, reason: str = "") -> Line:
-        return Narrator(None, detailed=bool(reason)).replica_event(time_ns, replica, kind, reason)
+        return Narrator(detailed=bool(reason)).replica_event(time_ns, replica, kind, reason)
 
     def _operation(self, operation: Fields) -> str:
         key, value = str(operation.get("key") or ""), operation.get("value")
@@ -262,9 +261,6 @@ class PacketNarrator(Narrator):
     """Describes the events of real replicas, whose messages are excerpts of recorded traffic."""
 
     knows_routine_messages = False
-
-    def __init__(self) -> None:
-        super().__init__(None, detailed=True)
 
     def describe_message(self, message: Fields) -> str:
         sent = " ".join(str(message[part]) for part in ("request", "text") if message.get(part))

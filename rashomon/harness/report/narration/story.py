@@ -205,7 +205,7 @@ class _StoryReader:
         self.recorded = recorded
         self.is_simulated = is_simulated
         self.protocol = find_protocol(run.results.system.name)
-        self.narrator = ProgramNarrator() if run.has_programs else Narrator(self.protocol, detailed=True)
+        self.narrator = ProgramNarrator() if run.has_programs else Narrator(self.protocol)
         sizes = {
             str(part): min(as_integer(size) or 0, _MAX_REPLICAS)
             for part, size in as_dictionary(run.spec.get("parts")).items()
