@@ -136,9 +136,9 @@ def _parse_mix(content: Mapping[str, Any]) -> FaultStream:
 
 
 def _make_stream(choices: Sequence[FaultChoice], schedule: Mapping[str, Any]) -> FaultStream:
-    if "at_seconds" in schedule and "every_seconds" in schedule:
-        raise validation_error("`every_seconds` and `at_seconds` exclude each other: keep one")
     if "at_seconds" in schedule:
+        if "every_seconds" in schedule:
+            raise validation_error("`every_seconds` and `at_seconds` exclude each other: keep one")
         schedule = {**schedule, "every_seconds": None}
     try:
         stream = FaultStream.model_validate({"choices": choices, **schedule})

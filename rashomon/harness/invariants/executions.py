@@ -12,6 +12,7 @@ from collections.abc import Callable
 from functools import wraps
 from typing import Any
 
+from rashomon.harness.invariants.invariants import RequestId
 from rashomon.node.codec import encode
 from rashomon.node.describe import describe_value
 from rashomon.node.machine import Executed, Machine, Operation
@@ -28,7 +29,7 @@ class Executions:
     def __init__(self, machine: type[Machine], violated: Callable[..., None]) -> None:
         self._machine = _watched(machine)
         self._violated = violated
-        self._requests: dict[bytes, set[tuple[str, int]]] = {}
+        self._requests: dict[bytes, set[RequestId]] = {}
         """The requests, as `(client, sequence)`, that contain each encoded operation."""
         self.operation_by_effect: dict[bytes, bytes | None] = {}
         """The encoded operation that produced each encoded effect, or None if several operations produced that effect."""

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.invariants.declaration import InvariantsBug
-from rashomon.harness.invariants.invariants import Invariants, InvariantsContext
+from rashomon.harness.invariants.invariants import Invariants, InvariantsContext, RequestId
 from rashomon.node.protocol import Message, Outcome, Request
 
 
@@ -41,7 +41,7 @@ class GuardedInvariants(Invariants):
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         self._forward("on_reply", replica, deepcopy(request), deepcopy(outcome), position)
 
-    def executed(self) -> Collection[tuple[str, int]]:
+    def executed(self) -> Collection[RequestId]:
         if self.bug is None:
             with self._catch_bug("executed"):
                 return frozenset(self._guarded.executed())

@@ -13,6 +13,9 @@ from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request
 if TYPE_CHECKING:  # replica processes import this module along with a user's protocol, and need no checkers
     from rashomon.harness.invariants.service import ModelVerifier
 
+RequestId = tuple[str, int]
+"""A client, and the sequence number of its request."""
+
 CATCHES_UP = "a replica that is reachable catches up"
 
 

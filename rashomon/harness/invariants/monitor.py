@@ -10,7 +10,7 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.invariants.executions import Executions
 from rashomon.harness.invariants.guard import GuardedInvariants, is_builtin
-from rashomon.harness.invariants.invariants import Invariants, InvariantsContext, ReplicaClocks
+from rashomon.harness.invariants.invariants import Invariants, InvariantsContext, ReplicaClocks, RequestId
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import LogInvariants
 from rashomon.harness.invariants.service import ModelVerifier
@@ -32,8 +32,6 @@ RecordedAction = tuple[str, str, Any, Any]
 Records and messages may be given either as JSON or as decoded values.
 """
 
-_RequestId = tuple[str, int]
-"""A client, and the sequence number of its request."""
 
 ONE_RESULT = "a request has one result for ever"
 REJECTED = "a request that was refused is never executed"
@@ -102,15 +100,15 @@ class InvariantMonitor:
         self.unreadable = 0
         """The number of records and messages that the invariants could not read because of an unexpected format."""
         self._is_query = machine.is_query
-        self._results: dict[_RequestId, tuple[Any, str]] = {}
+        self._results: dict[RequestId, tuple[Any, str]] = {}
         """The result of each write request, with the first replica that returned it, by `(client, sequence)`."""
-        self._pending_attempts: Counter[_RequestId] = Counter()
+        self._pending_attempts: Counter[RequestId] = Counter()
         """The number of attempts of each request that have been sent and have no outcome yet."""
-        self._undecided: set[_RequestId] = set()
+        self._undecided: set[RequestId] = set()
         """The requests for which at least one attempt ended with `ok` or an unknown outcome, so they may have been
         executed.
         """
-        self._rejected: dict[_RequestId, tuple[str, str]] = {}
+        self._rejected: dict[RequestId, tuple[str, str]] = {}
         """The replica that rejected each request with `fail`, and the error that it gave."""
         self._stopped: dict[str, tuple[Status, Any]] = {}
         """The last status and client table of each stopped replica whose state was fully durable and applied."""

@@ -20,7 +20,7 @@ from dataclasses import replace
 from typing import Any
 
 from rashomon.harness.invariants.declaration import invariants_of
-from rashomon.harness.invariants.invariants import Invariants
+from rashomon.harness.invariants.invariants import Invariants, RequestId
 from rashomon.harness.invariants.multi_paxos import MultiPaxosInvariants
 from rashomon.harness.invariants.named_primary import NamedPrimaryInvariants
 from rashomon.harness.invariants.raft import RaftInvariants
@@ -67,7 +67,7 @@ class PartitionedInvariants(Invariants):
         """The groups that have voted yes, for each transaction."""
         self.locks: dict[str, dict[str, tuple[set[str], set[str]]]] = {}
         """The keys that a transaction has locked and the subset of them that it writes, by group and transaction."""
-        self.results: dict[tuple[str, int], Any] = {}
+        self.results: dict[RequestId, Any] = {}
         """The result of each executed request, by `(client, sequence)`."""
 
     # ---- the groups
@@ -263,7 +263,7 @@ class PartitionedInvariants(Invariants):
             self.violated(ONCE, f"Request {sequence} of {client} was executed twice.")
         self.results.setdefault((client, sequence), result)
 
-    def executed(self) -> Collection[tuple[str, int]]:
+    def executed(self) -> Collection[RequestId]:
         return self.results
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
 
@@ -33,17 +34,17 @@ class PaxosInvariants(Invariants):
                 self._store(replica, record)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
-        kept: dict[str, Ballot] = {}
+        kept: dict[str, Ballot] = defaultdict(lambda: NO_BALLOT)
         for record in records:
             if record["type"] in ("promise", "accepted"):
-                kept[record["key"]] = max(kept.get(record["key"], NO_BALLOT), as_ballot(record["n"]))
+                kept[record["key"]] = max(kept[record["key"]], as_ballot(record["n"]))
         for key, promised in self.promised.items():
-            if key not in self.chosen and kept.get(key, NO_BALLOT) < promised.get(replica, NO_BALLOT):
+            before, after = promised.get(replica, NO_BALLOT), kept[key]
+            if key not in self.chosen and after < before:
                 self.violated(
                     NEVER_BACK,
                     f"{replica} forgot a promise for {key} when it compacted its journal.\n"
-                    f"Its promise went back from {describe_number(promised[replica])} "
-                    f"to {describe_number(kept.get(key, NO_BALLOT))}.",
+                    f"Its promise went back from {describe_number(before)} to {describe_number(after)}.",
                     replica,
                 )
                 return
@@ -54,12 +55,11 @@ class PaxosInvariants(Invariants):
             self._check_chosen(replica, record["key"], record["v"])
         elif kind in ("promise", "accepted"):
             key, number = record["key"], as_ballot(record["n"])
-            promised = self.promised.setdefault(key, {})
-            if number < promised.get(replica, NO_BALLOT):
+            if number < (promised := self.promised.get(key, {}).get(replica, NO_BALLOT)):
                 self.violated(
                     NEVER_BACK,
                     f"{replica} broke its promise for {key} by taking part in a lower-numbered proposal.\n"
-                    f"It went back from {describe_number(promised[replica])} to {describe_number(number)}.",
+                    f"It went back from {describe_number(promised)} to {describe_number(number)}.",
                     replica,
                 )
             self._store(replica, record)

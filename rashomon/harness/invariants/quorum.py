@@ -15,7 +15,7 @@ from collections.abc import Sequence, Set
 from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
-from rashomon.harness.invariants.invariants import Invariants
+from rashomon.harness.invariants.invariants import Invariants, RequestId
 from rashomon.harness.invariants.replicated_log import describe
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.quorum import NEVER_OLDER, ONE_VALUE
@@ -35,7 +35,7 @@ class QuorumInvariants(Invariants):
         """The effect of each write, by key and version."""
         self.versions: dict[tuple[str, str], list[Ballot]] = {}
         """All versions that have a given value, by key and JSON-encoded value."""
-        self.writes: dict[tuple[str, int], Ballot] = {}
+        self.writes: dict[RequestId, Ballot] = {}
         self.finished: dict[str, Ballot] = {}
         """The newest version that a completed operation has read or written, for each key."""
         self._floors: dict[int, Ballot] = {}

@@ -146,7 +146,7 @@ class RaftInvariants(LogInvariants):
                         self.violated(ONE_VOTE, sentence, replica)
             case "snapshot":
                 index, term = record["index"], record["index_term"]
-                self._check_snapshot(replica, journal, record)
+                self._check_snapshot(replica, record)
                 journal.log.begin_after(index, term, record.get("members"))
             case "disk":
                 journal.use_disk(record["number"])
@@ -324,21 +324,20 @@ class RaftInvariants(LogInvariants):
             case "voted" if message["granted"]:
                 self._on_vote(replica, peer, journal, term)
             case "vote":
-                log = journal.log
                 reported = (message["last_term"], message["last_index"])
                 self.candidates[term, replica] = reported
-                if reported != (log.last_term, log.last_index):
-                    self._report_log(replica, f"its log ends at entry {reported[1]} of term {reported[0]}", journal)
+                if reported != (journal.log.last_term, journal.log.last_index):
+                    self._report_log(replica, f"its log ends at entry {reported[1]} of term {reported[0]}")
                 self._check_candidate(replica, journal, term)
             case "snapshot":
-                self._check_snapshot(replica, journal, message)
+                self._check_snapshot(replica, message)
 
-    def _check_snapshot(self, replica: str, journal: JournalState, snapshot: Message) -> None:
+    def _check_snapshot(self, replica: str, snapshot: Message) -> None:
         index, term = snapshot["index"], snapshot["index_term"]
         if index >= len(self.committed):
             self._report_uncommitted(replica, index)
         elif self.committed[index][0] != term:
-            self._report_log(replica, f"entry {index} has term {term}", journal)
+            self._report_log(replica, f"entry {index} has term {term}")
         elif (listed := snapshot.get("members")) != (committed := self._committed_members_at(index)):
             in_snapshot, in_log = (" ".join(members or ["nobody"]) for members in (listed, committed))
             self.violated(
@@ -402,7 +401,7 @@ class RaftInvariants(LogInvariants):
         """Check a follower's claim that its log matches the leader's log up to index `match`."""
         own = journal.log
         if match > own.last_index:
-            self._report_log(replica, f"it has entry {match}", journal)
+            self._report_log(replica, f"it has entry {match}")
             return
         leader = self.leaders.get(term)
         if leader is None or match <= own.last_removed or leader[1] <= self.last_wiped_incarnations[leader[0]]:
@@ -475,11 +474,12 @@ class RaftInvariants(LogInvariants):
     def trusts_reads(self) -> bool:
         return not self.clocks.are_faulty
 
-    def _report_log(self, replica: str, claim: str, journal: JournalState) -> None:
+    def _report_log(self, replica: str, claim: str) -> None:
+        log = self.journals[replica].log
         self.violated(
             ON_DISK,
             f"{replica} misreported the log on its disk.\nIt claimed that {claim}.\n"
-            f"The log on its disk ended at entry {journal.log.last_index} of term {journal.log.last_term}.",
+            f"The log on its disk ended at entry {log.last_index} of term {log.last_term}.",
             replica,
         )
 

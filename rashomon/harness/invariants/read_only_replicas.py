@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any
 
-from rashomon.harness.invariants.invariants import Invariants
+from rashomon.harness.invariants.invariants import Invariants, RequestId
 from rashomon.harness.invariants.replicated_log import CORRECT_REPLIES, describe_wrong_reply
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Outcome, Record, Request
@@ -21,7 +21,7 @@ class ReadOnlyReplicasInvariants(Invariants):
     def setup(self) -> None:
         self.numbers = dict.fromkeys(self.replicas, 0)
         """The number of the last update on each replica's disk."""
-        self.results: dict[tuple[str, int], tuple[int, Any]] = {}
+        self.results: dict[RequestId, tuple[int, Any]] = {}
         """The update number and the result of each executed request, by `(client, sequence)`."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
@@ -58,7 +58,7 @@ class ReadOnlyReplicasInvariants(Invariants):
                     replica,
                 )
 
-    def executed(self) -> Collection[tuple[str, int]]:
+    def executed(self) -> Collection[RequestId]:
         return self.results
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:

@@ -38,12 +38,11 @@ def check_recorded_actions(
     for time_ns, replica, line in heapq.merge(*logs, key=itemgetter(0, 1)):
         if time_ns > until_ns or "end" in line:
             break
+        offset = offsets.get(replica, 0)
         if "acts" in line:
-            monitor.check_actions(
-                time_ns, replica, [_parse_action(offsets.get(replica, 0), *action) for action in line["acts"]]
-            )
+            monitor.check_actions(time_ns, replica, [_parse_action(offset, *action) for action in line["acts"]])
         elif "request" in line:
-            monitor.request(replica, _request(offsets.get(replica, 0), *line["request"]))
+            monitor.request(replica, _request(offset, *line["request"]))
         elif "start" in line:
             offsets[replica] = next(starts) << 40
             monitor.start(time_ns, replica, line["start"])

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
-from rashomon.harness.invariants.invariants import Invariants, InvariantsContext
+from rashomon.harness.invariants.invariants import Invariants, InvariantsContext, RequestId
 from rashomon.harness.invariants.service import LastRequests
 from rashomon.node.codec import copy
 from rashomon.node.describe import describe_value
@@ -41,7 +41,7 @@ class LogInvariants(Invariants):
     def setup(self) -> None:
         self.state = self.machine()
         self.clients = LastRequests()
-        self.results: dict[tuple[str, int], tuple[int, Any]] = {}
+        self.results: dict[RequestId, tuple[int, Any]] = {}
         """The log index and the result of each executed request, by `(client, sequence)`."""
         self.last_index = 0
         """The last committed log index. `state` is the state after that index."""
@@ -127,7 +127,7 @@ class LogInvariants(Invariants):
                 )
                 return
 
-    def executed(self) -> Collection[tuple[str, int]]:
+    def executed(self) -> Collection[RequestId]:
         return self.results
 
     def states_at(self, index: int) -> Iterable[Agreed]:

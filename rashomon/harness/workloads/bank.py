@@ -16,6 +16,7 @@ from pydantic import Field
 
 from rashomon.harness.workloads.transactions import (
     TRANSACTION_OPTION_VALUES,
+    PlannedStep,
     Step,
     TransactionOptions,
     TransactionWorkload,
@@ -48,7 +49,7 @@ class Bank(TransactionWorkload):
         option_values={option: values for option, values in TRANSACTION_OPTION_VALUES.items() if option != "steps"}
     )
 
-    def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
+    def steps(self, rng: Random, is_read_only: bool) -> list[PlannedStep]:
         if is_read_only:
             return [("r", account) for account in range(self.options.keys)]
         # Write the accounts in sorted order to avoid deadlocks, which some databases detect only after a second.

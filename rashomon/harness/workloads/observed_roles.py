@@ -15,6 +15,8 @@ from rashomon.harness.history.new_responses import PresumedOutcome
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
 from rashomon.node.protocol import Outcome
 
+_Service = tuple[str, bool]
+
 _TRUST_SECONDS = 1.0
 """How long a replica still counts as serving after a success, although requests fail. A leader rejects conflicts too."""
 _PROBE_EVERY = 10
@@ -37,12 +39,12 @@ class ObservedRoles:
         self._early_failures: set[str] = set()
         self._succession: list[str] = []
         """The replicas in the order in which they began to acknowledge writes."""
-        self._success_by_service: dict[tuple[str, bool], float] = {}
-        self._is_refusal_by_service: dict[tuple[str, bool], bool] = {}
+        self._success_by_service: dict[_Service, float] = {}
+        self._is_refusal_by_service: dict[_Service, bool] = {}
         """The services whose last request has failed."""
         self._has_reading_follower = False
         self._anchor_by_replica: dict[str, int] = {}
-        self._next_probe_by_service: dict[tuple[str, bool], float] = {}
+        self._next_probe_by_service: dict[_Service, float] = {}
 
     def record(self, replica: str, is_write: bool, outcome: Outcome) -> None:
         if isinstance(outcome, PresumedOutcome):  # it may be a refusal

@@ -55,6 +55,8 @@ from rashomon.node.machine import Operation
 from rashomon.node.option_types import Share
 
 Step = list[Any]
+PlannedStep = tuple[str, int]
+"""The function of a step, and the slot of its key."""
 
 _VALUES_PER_PROCESS = 10_000_000
 _VALUES_PER_TRANSACTION = 10
@@ -136,7 +138,7 @@ class TransactionWorkload(Workload):
     options: TransactionOptions
 
     @abstractmethod
-    def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
+    def steps(self, rng: Random, is_read_only: bool) -> list[PlannedStep]:
         """Return the function and the slot of each step of a transaction.
 
         A slot identifies one of the keys that are currently in use. Slots are numbered from 0, with the most frequently
@@ -265,7 +267,7 @@ class TransactionWorkload(Workload):
     def choose_keys(self, rng: Random, count: int) -> list[int]:
         return rng.choices(range(self.options.keys), cum_weights=self._weights, k=count)
 
-    def read_only_steps(self, rng: Random) -> list[tuple[str, int]]:
+    def read_only_steps(self, rng: Random) -> list[PlannedStep]:
         """Return the steps of a read-only transaction. It reads many keys, so that its result reveals the commit order
         of other transactions.
         """
@@ -336,7 +338,7 @@ class ListAppend(TransactionWorkload):
     def sql_levels(self) -> Sequence[str]:
         return self.options.sql_levels
 
-    def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
+    def steps(self, rng: Random, is_read_only: bool) -> list[PlannedStep]:
         if is_read_only:
             return self.read_only_steps(rng)
         keys = self.choose_keys(rng, rng.randint(1, self.options.steps))
@@ -384,10 +386,10 @@ class RwRegister(TransactionWorkload):
         key = f"{self.key_prefix}{self.options.keys}_{written}"
         return {**planned, "value": [*planned["value"], ["r", key, None], ["w", key, written]]}
 
-    def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
+    def steps(self, rng: Random, is_read_only: bool) -> list[PlannedStep]:
         if is_read_only:
             return self.read_only_steps(rng)
-        steps: list[tuple[str, int]] = []
+        steps: list[PlannedStep] = []
         for slot in self.choose_keys(rng, rng.randint(1, self.options.steps)):
             if rng.random() < 0.5:
                 steps.append(("r", slot))

@@ -17,7 +17,6 @@ from __future__ import annotations
 import json
 import math
 import re
-from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
 from io import StringIO
@@ -25,7 +24,7 @@ from typing import Any, TextIO
 
 import msgspec
 
-from rashomon.harness.history.formats.text import MAX_LINE_LENGTH, BadLine
+from rashomon.harness.history.formats.text import MAX_LINE_LENGTH, BadLine, NumberedItems
 from rashomon.harness.history.values import MAX_DEPTH
 
 _TOKEN = re.compile(
@@ -75,7 +74,7 @@ _Frame = tuple[str, list[Any]]
 """A parser stack entry: an open bracket or a prefix (`tag`, `discard`) that awaits a value, and the values read so far."""
 
 
-def read_items(file: TextIO) -> Iterator[tuple[int, Any]]:
+def read_items(file: TextIO) -> NumberedItems:
     """Yield each value in an EDN file, paired with the number of the line on which it ends.
 
     If a vector or list encloses the whole file, its elements are yielded instead. Raises `BadLine` if the text is not
@@ -121,7 +120,7 @@ class _Reader:
         self._at_end = False
         self._stack: list[_Frame] = []
 
-    def items(self) -> Iterator[tuple[int, Any]]:
+    def items(self) -> NumberedItems:
         stack = self._stack
         while True:
             if self._at >= self._tried_until and (not stack or (len(stack) == 1 and stack[0][0] in _OUTER)):
@@ -132,7 +131,10 @@ class _Reader:
             kind = match.lastgroup
             text = match[match.lastgroup or 0]
             if kind == "atom":
-                value = self._atom(text)
+                try:
+                    value = _parsed(text)
+                except ValueError as error:  # it has thousands of digits
+                    raise self._error(f"the number {text[:20]}... is too long") from error
             elif kind == "open":
                 self._open(text)
                 continue
@@ -150,7 +152,7 @@ class _Reader:
         if stack:
             raise self._error("the file ends in the middle of a value")
 
-    def _plain_events(self) -> Iterator[tuple[int, Any]]:
+    def _plain_events(self) -> NumberedItems:
         """Yield the next events on the fast path, until one has to be parsed token by token."""
         while True:
             line = self._current_line()
@@ -245,12 +247,6 @@ class _Reader:
             return text[2:]
         name = text[1:]
         return chr(int(name[1:], 16)) if len(name) == 5 and name[0] == "u" else _CHARACTERS.get(name, name)
-
-    def _atom(self, text: str) -> Any:
-        try:
-            return _parsed(text)
-        except ValueError as error:  # it has thousands of digits
-            raise self._error(f"the number {text[:20]}... is too long") from error
 
 
 def _parse_as_json(text: str) -> Any:

@@ -36,6 +36,7 @@ from rashomon.harness.history.formats.text import (
     MAX_TIME_NS,
     SECOND,
     BadLine,
+    NumberedItems,
     numbered_lines,
     open_text,
 )
@@ -126,7 +127,7 @@ def _list_in(item: dict[str, Any]) -> str | None:
     return next(lists, None) if "f" not in item and "process" not in item else None
 
 
-def _items_in_lines(path: Path) -> Iterator[tuple[int, Any]]:
+def _items_in_lines(path: Path) -> NumberedItems:
     """Yield the JSON value of each line."""
     count = 0
     for number, line in numbered_lines(path):
@@ -154,7 +155,7 @@ def _quote_infinite_time(match: re.Match[str]) -> str:
     return f'"{match[1]}": "Infinity"' if find_field(match[1])[0] in ("return", "time") else match[0]
 
 
-def _items_in_any_lines(path: Path) -> Iterator[tuple[int, Any]]:
+def _items_in_any_lines(path: Path) -> NumberedItems:
     """Yield the items of a JSON list, or a sequence of JSON values, where a value may span several lines."""
     with open_text(path) as file:
         text = file.read(_BLOCK_BYTES)

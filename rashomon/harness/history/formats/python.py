@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from itertools import chain, count
 from typing import Any
 
@@ -63,10 +64,13 @@ def record_from(
             rows = Rows(are_transactions=collector is not None)
             record = record_from_intervals(_operations(all_items, rows, collector), lambda number: number)
             return record if isinstance(first, HistoryOperation) else rows.finish(record)
-        if collector is not None:
-            return _pair_transactions(all_items, time_order, collector)
-        events, has_times = with_timestamps(_events(all_items), time_order)
-        record = pair_events(events)
+        if collector is None:
+            events, has_times = with_timestamps(_events(all_items), time_order)
+            record = pair_events(events)
+        else:
+            transactions = with_defaults(map(_copy_transaction, all_items, count()))
+            events, has_times = with_timestamps(transactions, time_order, are_transactions=True)
+            record = pair_events(with_results(events), finished=partial(_collect, collector), needs_invocations=False)
         record.has_times = has_times
         return record
     except BadLine as error:
@@ -94,24 +98,18 @@ def _operations(items: Iterable[_Item], rows: Rows, collector: StepCollector | N
     return operations
 
 
-def _pair_transactions(items: Iterable[_Item], time_order: TimeOrder, collector: StepCollector) -> PairedOperations:
-    """Pair the events of transactions as a stream. The collector converts their steps to plain values."""
+def _copy_transaction(item: Any, number: int) -> Event:
+    """Copy the event of a transaction. The collector converts its steps to plain values."""
+    if type(item) is dict and PLAIN_TYPES.issuperset(map(type, map(item.get, _NON_STEP_KEYS))):
+        return item.copy()
+    return dict(with_plain_values(_mapping(item, number), _NON_STEP_KEYS, number))
 
-    def copy(item: Any, number: int) -> Event:
-        if type(item) is dict and PLAIN_TYPES.issuperset(map(type, map(item.get, _NON_STEP_KEYS))):
-            return item.copy()
-        return dict(with_plain_values(_mapping(item, number), _NON_STEP_KEYS, number))
 
-    def collect(operation: HistoryOperation, number: int) -> None:
-        try:
-            collector.add(operation, number)
-        except BadHistory as error:
-            raise BadHistory(f"event {number}: {error}") from error
-
-    events, has_times = with_timestamps(with_defaults(map(copy, items, count())), time_order, are_transactions=True)
-    record = pair_events(with_results(events), finished=collect, needs_invocations=False)
-    record.has_times = has_times
-    return record
+def _collect(collector: StepCollector, operation: HistoryOperation, number: int) -> None:
+    try:
+        collector.add(operation, number)
+    except BadHistory as error:
+        raise BadHistory(f"event {number}: {error}") from error
 
 
 def _mapping(item: object, number: int) -> Mapping[str, Any]:

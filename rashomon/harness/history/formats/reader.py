@@ -58,6 +58,7 @@ from rashomon.harness.history.formats.table import is_table, read_csv
 from rashomon.harness.history.formats.text import (
     UTF_16_MARKS,
     BadLine,
+    NumberedItems,
     numbered_lines,
     open_text,
 )
@@ -78,7 +79,7 @@ from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
 from rashomon.node.registry import unknown_name
 
-_Parser = Callable[[Path, Rows], Iterator[tuple[int, Any]]]
+_Parser = Callable[[Path, Rows], NumberedItems]
 """A function that yields the events or operations of a file, each paired with the number of the line on which it ends."""
 JEPSEN_MAGIC = "JEPSEN\0"
 """The first characters of Jepsen's binary `test.jepsen` file."""
@@ -88,7 +89,7 @@ _EDN = re.compile(r"""[\[({\s,]*(?:#[\w.:]+\s*)?\{\s*:|[\[(]\s*(?:[\])]|$)|#(?:_
 _JSON = re.compile(r"""\[?\s*\{\s*"(?:[^"\\]|\\.)*"\s*:[\s\d"\[{tfn-]""")
 
 
-def _jepsen_parser(parser: Callable[[Path], Iterator[tuple[int, Any]]]) -> _Parser:
+def _jepsen_parser(parser: Callable[[Path], NumberedItems]) -> _Parser:
     return lambda path, rows: raw_events(path, required=("type",)) if rows.are_transactions else parser(path)
 
 
@@ -420,7 +421,9 @@ def _detect_format(path: Path, file_path: Path) -> str:
     is_binary = b"\0" in beginning and not beginning.startswith(UTF_16_MARKS)
     with open_text(file_path) as text:
         head = text.read(_HEAD_CHARACTERS)
-    detected = None if is_binary and not head.startswith(JEPSEN_MAGIC) else recognize(path, head, file_path)
+    if head.startswith(JEPSEN_MAGIC):
+        raise BadInput(f"{path}: this is Jepsen's binary file: check the history.edn next to it")
+    detected = None if is_binary else recognize(path, head, file_path)
     if detected is None:
         first = next((line for line in head.splitlines() if line.strip()), "")
         raise BadInput(
@@ -468,10 +471,8 @@ def recognize(path: Path, head: str, file: Path) -> str | None:
     recognized.
 
     `file` holds the history's contents. It is read further if `head` does not show whether EDN values have keys. Raises
-    `BadInput` if that remains unclear, or if the file is Jepsen's binary file or its results file.
+    `BadInput` if that remains unclear, or if the file is Jepsen's results file.
     """
-    if head.startswith(JEPSEN_MAGIC):
-        raise BadInput(f"{path}: this is Jepsen's binary file: check the history.edn next to it")
     lines = [line for line in head.splitlines() if line.strip() and not line.lstrip().startswith(";")]
     detected = _format_from_lines(lines) or _SUFFIXES.get(path.suffix.lower())
     if detected is None and (not lines or lines[0].lstrip().startswith("{")):

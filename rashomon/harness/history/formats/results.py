@@ -224,17 +224,17 @@ def has_results_as_values(events: Iterable[Event]) -> bool:
     pending_values: dict[Any, Any] = {}
     has_result_as_value = False
     for event in events:
-        process = event.get("process")
+        process, kind, f = map(event.get, ("process", "type", "f"))
         if process in NON_CLIENTS or not isinstance(process, int | str):
             continue
         if "result" in event:
             return False
-        if event.get("type") == "invoke":
+        if kind == "invoke":
             pending_values[process] = event.get("value")
         elif process in pending_values:
             value = pending_values.pop(process)
-            is_cas = event.get("type") == "ok" and event.get("f") == "cas"
-            returns_value = event.get("type") == "ok" and str(event.get("f")) in RETURNING
+            is_cas = kind == "ok" and f == "cas"
+            returns_value = kind == "ok" and str(f) in RETURNING
             if is_cas or ("value" in event and (returns_value or canonical(event["value"]) != canonical(value))):
                 has_result_as_value = True
     return has_result_as_value

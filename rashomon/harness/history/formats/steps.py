@@ -13,7 +13,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from rashomon.harness.history.events import BadHistory
-from rashomon.harness.history.formats.text import NULL_WORDS, BadLine
+from rashomon.harness.history.formats.text import BOOLEAN_BY_WORD, NULL_WORDS, BadLine
 from rashomon.harness.history.values import MAX_DEPTH, parse_json
 
 READ_FUNCTIONS = frozenset(("r", "read", ":r"))
@@ -44,7 +44,7 @@ _PAIR = re.compile(r"(?:=|->|<-|\u2192|\u2190)[^=]")
 """Matches an assignment sign inside a word, as in `x=1`. The trailing `=` padding of Base64 does not match."""
 _OPERATOR = re.compile(r"=|->|<-|\u2192|\u2190")
 _JSON_LIST_OF_LISTS = re.compile(r"\s*\[\s*[\[\]]")
-_BOOLEANS = {"true": True, "false": False}
+
 _JSON_DECODER = json.JSONDecoder()
 
 
@@ -223,8 +223,8 @@ def _parse_word(word: str) -> Any:
     lowercase = word.casefold()
     if lowercase in NULL_WORDS:
         return None
-    if lowercase in _BOOLEANS:
-        return _BOOLEANS[lowercase]
+    if lowercase in BOOLEAN_BY_WORD:
+        return BOOLEAN_BY_WORD[lowercase]
     try:
         return parse_json(word)
     except ValueError:

@@ -53,7 +53,7 @@ from rashomon.harness.history.formats.rows import (
     is_no_error,
     make_operation,
 )
-from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, BadLine, numbered_lines
+from rashomon.harness.history.formats.text import BOOLEAN_BY_WORD, MAX_TIME_NS, NULL_WORDS, BadLine, numbered_lines
 from rashomon.harness.history.formats.times import NUMBER
 from rashomon.harness.history.functions import RETURNS_VALUE
 from rashomon.harness.history.operations import FINAL, AnonymousProcess, HistoryOperation
@@ -68,7 +68,6 @@ _NOT_IN_NAMES = re.compile("[\0\r\ud800-\udfff]")
 """Characters that a cell can only hold as JSON escapes."""
 _NEVER_RETURN_NULL = ("poll", "poll_all", "echo", "generate")
 """The functions for which an empty cell is a missing result, because null is not an ordinary result."""
-_BOOLEANS = {"true": True, "false": False}
 
 
 def is_table(head: str) -> bool:
@@ -277,7 +276,9 @@ class _Cells:
             self._has_read_nothing = self._has_read_nothing or value is None
         elif type(value) is str:
             word = cell.strip()  # a user-defined function may return the string `True`
-            return _BOOLEANS.get(word.casefold(), value) if word.isupper() or f.lower() in RETURNS_NO_TEXT else value
+            return (
+                BOOLEAN_BY_WORD.get(word.casefold(), value) if word.isupper() or f.lower() in RETURNS_NO_TEXT else value
+            )
         return value
 
     def _is_never(self, time: str, start: str) -> bool:
@@ -378,7 +379,7 @@ def format_cell(value: Any) -> str:
     if value is None:
         return ""
     is_plain = isinstance(value, str) and value and value.isprintable()
-    if is_plain and parse_cell(value) == value and value.strip().casefold() not in _BOOLEANS:
+    if is_plain and parse_cell(value) == value and value.strip().casefold() not in BOOLEAN_BY_WORD:
         return str(value)
     return visible(json.dumps(value, ensure_ascii=False))  # `visible` produces valid JSON escapes
 

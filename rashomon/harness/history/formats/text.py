@@ -6,9 +6,12 @@ import codecs
 from collections.abc import Iterator
 from decimal import Decimal
 from pathlib import Path
-from typing import TextIO
+from typing import Any, TextIO
 
 from rashomon.harness.history.events import BadHistory
+
+NumberedItems = Iterator[tuple[int, Any]]
+"""The values in a file, each with the number of the line on which it ends."""
 
 MAX_LINE_LENGTH = 16 * 2**20
 """The maximum length of a line, in characters. It keeps a file without line breaks from being read into memory at once."""
@@ -19,6 +22,7 @@ SECOND = 1_000_000_000
 MAX_TIME_NS = 10**30
 """The largest accepted time, in nanoseconds. It even allows for Unix timestamps in nanoseconds that are read as seconds."""
 
+BOOLEAN_BY_WORD = {"true": True, "false": False}
 NULL_WORDS = frozenset(("none", "nil", "<nil>", "null", "(null)", "nan", "<na>", "undefined", r"\n"))
 """The lowercase words that programming languages, databases and pandas print for a null value."""
 
