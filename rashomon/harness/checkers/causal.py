@@ -43,13 +43,15 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 from heapq import heappop, heappush
+from itertools import groupby
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.causal_durability import find_missing_writes
 from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.checkers.run.final_reads import (
     FOUND_AGAIN,
     LAST_ROUND,
@@ -182,7 +184,7 @@ class CausalGraph:
             if source is not None and not precedes(node.operation, source.operation):
                 node.source = None if source is node else source
                 continue
-            observation = f"{_describe(node)} by {returned(node.operation)}"
+            observation = f"{who(node.operation)} {_describe_action(node)} by {returned(node.operation)}"
             problem = problem_of_origin(
                 node.operation, None if source is None else source.operation, write, observation
             )
@@ -322,13 +324,12 @@ class Causal(Checker):
         except Stopped as stopped:
             if not self._findings:
                 return self._unknown(stopped.explanation, statistics)
-        verdict: Verdict = "violation" if self._findings else "valid"
-        sentence = (
-            f"{self._broken} of {statistics['reads']} reads by {statistics['sessions']} processes are inconsistent"
-        )
-        if verdict == "valid":
-            sentence = f"{self.valid_sentence}: {statistics['reads']} reads by {statistics['sessions']} processes"
-        return CheckResult(self.name, verdict, sentence, self._findings, {**statistics, "broken": self._broken})
+        statistics["broken"] = self._broken
+        reads = f"{statistics['reads']} reads by {graph.sessions} processes"
+        if not self._findings:
+            return CheckResult(self.name, "valid", f"{self.valid_sentence}: {reads}", statistics=statistics)
+        sentence = f"{self._broken} of {reads} are inconsistent"
+        return CheckResult(self.name, "violation", sentence, self._findings, statistics)
 
     def _check_graph(self, graph: CausalGraph, budget: Budget) -> None:
         for anomaly, sentence, node, proof in graph.unexplained:
@@ -364,11 +365,10 @@ class Causal(Checker):
             return
         operations = in_call_order(indexed(proof).values())
         is_too_long = anomaly in _MINIMIZED and len(operations) > _MAX_MINIMIZED_OPERATIONS
-        if self._minimize and anomaly in _MINIMIZED and not is_too_long:
-            smaller = self._minimal_finding(anomaly, operations)
-            if smaller is not None:
-                self._findings.append(smaller)
-                return
+        may_shrink = self._minimize and anomaly in _MINIMIZED and not is_too_long
+        if may_shrink and (smaller := self._minimal_finding(anomaly, operations)):
+            self._findings.append(smaller)
+            return
         end = last_return_ns(operations)
         as_json = [operation.as_json() for operation in operations]
         self._findings.append(
@@ -396,8 +396,7 @@ class Causal(Checker):
             *_describe_path(cycle),
             "Each of these operations causally precedes the next, and the last precedes the first.",
         ]
-        sentence = "\n".join(lines)
-        self._add("causal cycle", sentence, cycle[0].key, [node.operation for node in cycle])
+        self._add("causal cycle", "\n".join(lines), cycle[0].key, [node.operation for node in cycle])
 
     def _add_overwritten(self, read: CausalOperation) -> None:
         """Add a finding for a stale read, using the overwriting write whose causal path crosses the fewest sessions."""
@@ -425,9 +424,8 @@ class Causal(Checker):
             f"{who(read.operation)} then {found} in {key} at {called(read.operation)}.",
             f"The write of {show(written_value(write.operation))} to {key} was in the causal past of that read.",
         ]
-        sentence = "\n".join(lines)
         omission = Omission.of(write.operation, read.operation)
-        self._add("overwritten in its past", sentence, read.key, [node.operation for node in path], omission)
+        self._add("overwritten in its past", "\n".join(lines), read.key, [node.operation for node in path], omission)
 
 
 class Convergent(Causal):
@@ -455,10 +453,8 @@ class Convergent(Causal):
         missing = list(find_missing_writes(pair_events(history).operations, begin))
         last_round = recorded.get(LAST_ROUND, len(history))
         client_bugs = client_bugs_by_key(history, begin)
-        confirmed = (
-            missing_write for missing_write in missing if any(read.began > last_round for read in missing_write.reads)
-        )
-        lost = [missing_write for missing_write in confirmed if missing_write.write.key not in client_bugs]
+        confirmed = (item for item in missing if any(read.began > last_round for read in item.reads))
+        lost = [item for item in confirmed if item.write.key not in client_bugs]
         if not lost:
             if missing and result.verdict == "valid":
                 key = missing[0].write.key
@@ -575,17 +571,14 @@ def _path_from(steps: dict[CausalOperation, _Step], end: CausalOperation) -> lis
 
 def _without_detours(path: Sequence[CausalOperation]) -> list[CausalOperation]:
     """Shorten a causal path by keeping only the first and last node of each consecutive run of nodes in one session."""
-    inner = zip(path, path[1:], path[2:], strict=False)
-    ends = [node for before, node, after in inner if not before.session == node.session == after.session]
-    return [path[0], *ends, *path[-1:]] if len(path) > 1 else list(path)
+    return [node for run in _by_session(path) for node in (run[:1] + run[1:][-1:])]
+
+
+def _by_session(path: Iterable[CausalOperation]) -> list[list[CausalOperation]]:
+    return [list(run) for _, run in groupby(path, attrgetter("session"))]
 
 
 # ---- sentences
-
-
-def _describe(node: CausalOperation) -> str:
-    """Format an operation as a clause: `p3 wrote 5 to x (n1)`."""
-    return f"{who(node.operation)} {_describe_action(node)}"
 
 
 def _describe_action(node: CausalOperation) -> str:
@@ -600,12 +593,4 @@ def _describe_action(node: CausalOperation) -> str:
 
 def _describe_path(nodes: Sequence[CausalOperation]) -> list[str]:
     """Describe a causal path with one sentence per session, such as `p1 wrote 1 to x (n1) and then wrote 2 to y (n1).`"""
-    parts: list[str] = []
-    previous: CausalOperation | None = None
-    for node in nodes:
-        if previous is not None and previous.session == node.session:
-            parts[-1] += f" and then {_describe_action(node)}"
-        else:
-            parts.append(_describe(node))
-        previous = node
-    return [f"{part}." for part in parts]
+    return [f"{who(run[0].operation)} {' and then '.join(map(_describe_action, run))}." for run in _by_session(nodes)]

@@ -185,8 +185,10 @@ class _HistoryCheck:
     def of_list(self, history: PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation]) -> Result:
         if isinstance(history, PairedOperations):
             has_transactions, _ = look_for_transactions(history.operations or history.failed)
+        elif isinstance(history, Iterable):
+            has_transactions, history = look_for_transactions(history)
         else:
-            has_transactions, history = look_for_transactions(_iterable(history))
+            raise BadInput(f"the history must be a path or a list of operations or events, not {history!r:.80}")
         if level := self._level(lambda: has_transactions):
             is_run = isinstance(history, PairedOperations) and history.is_from_run
             return check_list(history, level, self.limits, self.initial, starts_empty=self.is_literal or is_run)
@@ -196,9 +198,13 @@ class _HistoryCheck:
 
     def of_file(self, file: str | PathLike[str] | HistoryReader, format: str) -> Result:
         path = file.path if isinstance(file, HistoryReader) else file
-        report = _ReadingProgress(self.limits).report_bytes
+        progress = _ReadingProgress(self.limits)
         try:
-            reader = file if isinstance(file, HistoryReader) else open_history(Path(path), format, report)
+            reader = (
+                file
+                if isinstance(file, HistoryReader)
+                else open_history(Path(path), format, lambda _: progress.report(0))
+            )
             return replace(self, limits=starting_now(self.limits))._of_reader(reader)
         except _Canceled:
             return Result(Linearizable.name, "unknown", f"the check was canceled while {path} was being read")
@@ -214,7 +220,10 @@ class _HistoryCheck:
             raise BadInput(
                 f"{reader.path}: --nil-is-unknown applies only to Jepsen's formats, but this file is {reader.format}"
             )
-        return self._of_operation_file(reader, progress)
+        result = check_truncated_file(reader, partial(self._read_and_check_operations, reader, progress))
+        if is_history_of_run(reader.path):
+            return with_stored_conditions(result, reader.path.parent)
+        return without_presumed_violation(result, reader.path)
 
     def _of_transaction_file(self, reader: HistoryReader, level: str, progress: _ReadingProgress) -> Result:
         settings = read_run_settings(reader.path)
@@ -228,9 +237,9 @@ class _HistoryCheck:
             level = required[0]
         starts_empty = self.is_literal or is_history_of_maelstrom(reader.path) or is_history_of_run(reader.path)
         read_and_check = partial(
-            check_file, reader, level, self.limits, progress.report_operations, self.initial, starts_empty=starts_empty
+            check_file, reader, level, self.limits, progress.report, self.initial, starts_empty=starts_empty
         )
-        result = check_truncated_file(reader, read_and_check) if reader.may_be_truncated else read_and_check(True)
+        result = check_truncated_file(reader, read_and_check)
         if is_history_of_maelstrom(reader.path):
             return add_maelstrom_remarks(result)
         if is_history_of_run(reader.path):
@@ -239,15 +248,8 @@ class _HistoryCheck:
             return with_stored_conditions(with_lost_writes_of_run(result, reader.path), reader.path.parent)
         return result
 
-    def _of_operation_file(self, reader: HistoryReader, progress: _ReadingProgress) -> Result:
-        read_and_check = partial(self._read_and_check_operations, reader, progress)
-        result = check_truncated_file(reader, read_and_check) if reader.may_be_truncated else read_and_check(True)
-        if is_history_of_run(reader.path):
-            return with_stored_conditions(result, reader.path.parent)
-        return without_presumed_violation(result, reader.path)
-
     def _read_and_check_operations(self, reader: HistoryReader, progress: _ReadingProgress, whole: bool) -> Result:
-        record = reader.read(progress.report_operations, whole)
+        record = reader.read(progress.report, whole)
         nil_reads = sum(map(is_read_of_nil, record.operations)) if self.nil_is_unknown else 0
         if nil_reads:
             record = other_readings.without_nil_reads(record)
@@ -262,13 +264,14 @@ class _HistoryCheck:
         self, record: PairedOperations, name: str, locate: Locate, reader: HistoryReader | None = None
     ) -> Result:
         is_run = record.is_from_run or (reader is not None and is_history_of_run(reader.path))
-        if _is_builtin(self.model):
+        is_builtin = _is_builtin(self.model)
+        if is_builtin:
             _lowercase_function_names(record)
         record = other_readings.with_meanings(record, self.meanings)
-        if _is_builtin(self.model) and record.is_from_rows:
+        if is_builtin and record.is_from_rows:
             name_of_model = self.model if isinstance(self.model, str) else getattr(self.model, "name", "")
             interpret_results(record, self.initial, traits_by_name(name_of_model).write_may_be_rejected)
-        elif _is_builtin(self.model) and not is_run:
+        elif is_builtin and not is_run:
             interpret_empty_queues(record)
         is_from_jepsen = reader is not None and reader.format in JEPSEN_FORMATS
         is_from_maelstrom = record.is_from_programs or (reader is not None and _is_from_maelstrom(reader, record))
@@ -277,7 +280,7 @@ class _HistoryCheck:
             raise BadInput(f"{name}: {describe_missing_processes(f'{self.consistency} consistency')}")
         run_checker = partial(_run_checker, locate=locate, model=chosen, checker=self.checker, limits=self.limits)
         # Runs record every response, but leave out most results of null.
-        may_have_gaps = _is_builtin(self.model) and not is_run
+        may_have_gaps = is_builtin and not is_run
         result = check_what_was_recorded(record, locate, run_checker) if may_have_gaps else run_checker(record)
         if result.verdict != "violation":
             result = require_operations(result, collect_evidence(operations_of_record(record), chosen))
@@ -334,7 +337,9 @@ class _HistoryCheck:
         may_ignore_nil = is_from_jepsen and traits_of(model).has_initial_value and "null" not in self.meanings.values()
         if result.verdict == "violation" and may_ignore_nil:
             result = other_readings.doubt_nil_reads(result, record, partial(run_checker, verdict_only=True))
-        if result.verdict == "violation" and self.initial is None and _may_have_other_initial_value(model, self.model):
+        # A model object has its initial value from its constructor.
+        takes_initial = traits_of(model).has_initial_value and not isinstance(self.model, Model)
+        if result.verdict == "violation" and self.initial is None and takes_initial:
             result = other_readings.doubt_initial_value(
                 result,
                 record,
@@ -397,11 +402,6 @@ def _suggest_redelivery(result: Result) -> None:
         result.statistics.setdefault("warning", f"the model `queue` allows no redelivery. {AT_LEAST_ONCE_LIMIT}")
 
 
-def _may_have_other_initial_value(model: Model, given: Model | type[Model] | str) -> bool:
-    """Return whether `initial` applies. A model object has its initial value from its constructor."""
-    return traits_of(model).has_initial_value and not isinstance(given, Model)
-
-
 def _needs_times(model: Model | type[Model] | str, consistency: str | None) -> bool:
     """Return whether the requested consistency model or isolation level depends on real time."""
     if isinstance(model, str) and model in MODEL_OF:
@@ -418,7 +418,9 @@ def _run_checker(
 ) -> Result:
     """Check a history's operations against the model."""
     chosen = guard_model(model)
-    _reject_unsupported_operations(record, chosen, locate)
+    for operation in record.operations:
+        if (problem := chosen.problem(operation)) is not None:
+            raise BadInput(f"{locate(operation)}: {problem}")
     began = time.monotonic()
     try:
         if isinstance(model, RuleModel):
@@ -447,11 +449,8 @@ class _ReadingProgress:
         self._limits = limits
         self._next_report = 0.0
 
-    def report_bytes(self, count: int) -> None:
-        """Report progress while input from a pipe is being copied, before any operation has been parsed."""
-        self.report_operations(0)
-
-    def report_operations(self, count: int) -> None:
+    def report(self, count: int) -> None:
+        """`count` is the number of operations so far. It is 0 while input from a pipe is being copied."""
         if self._limits.cancelled():
             raise _Canceled
         if count and time.monotonic() > self._limits.deadline:
@@ -460,12 +459,6 @@ class _ReadingProgress:
             self._next_report = time.monotonic() + SECONDS_PER_REPORT
             if self._limits.progress(CheckProgress("reading", operations=count)) is False:
                 raise _Canceled
-
-
-def _iterable(history: object) -> Iterable[Mapping[str, Any] | HistoryOperation]:
-    if not isinstance(history, Iterable):
-        raise BadInput(f"the history must be a path or a list of operations or events, not {history!r:.80}")
-    return history
 
 
 def _locate_event(operation: HistoryOperation) -> str:
@@ -507,20 +500,14 @@ def _make_model(model: Model | type[Model] | str, initial: Any, initial_of_forma
         if initial is not None:
             raise BadInput("`initial` has no effect on a model object: pass it to the model's constructor instead")
         return model
-    if isinstance(model, str):
-        uses_format_default = initial is None and traits_by_name(model).has_initial_value
-        return model_by_name(model, initial_of_format if uses_format_default else initial)
-    if not isinstance(model, type):
+    if not isinstance(model, str | type):
         raise BadInput(f"the model must be a name, a model class or a model object, not {model!r:.80}")
-    uses_format_default = initial is None and traits_of(model).has_initial_value
-    return model_from_class(model, model.__qualname__, initial_of_format if uses_format_default else initial)
-
-
-def _reject_unsupported_operations(record: PairedOperations, model: Model, locate: Locate) -> None:
-    for operation in record.operations:
-        problem = model.problem(operation)
-        if problem is not None:
-            raise BadInput(f"{locate(operation)}: {problem}")
+    traits = traits_by_name(model) if isinstance(model, str) else traits_of(model)
+    if initial is None and traits.has_initial_value:
+        initial = initial_of_format
+    if isinstance(model, str):
+        return model_by_name(model, initial)
+    return model_from_class(model, model.__qualname__, initial)
 
 
 def check_truncated_file(reader: HistoryReader, check: Callable[[bool], CheckResult]) -> CheckResult:
@@ -531,6 +518,8 @@ def check_truncated_file(reader: HistoryReader, check: Callable[[bool], CheckRes
     A file with one row per operation, such as a CSV file, can list its rows in any order, so truncation may have
     removed any operation. A violation in such a file counts only if no missing operation could explain it.
     """
+    if not reader.may_be_truncated:
+        return check(True)
     whole = None
     with suppress(BadInput):  # raised again below, unless the last line caused it
         whole = check(True)

@@ -130,11 +130,12 @@ def _may_have_found_nothing(record: PairedOperations) -> list[HistoryOperation]:
         read.f in READS and read.type == "ok" and read.result is None for read in record.operations
     )
 
-    def is_doubtful(f: str, error: str) -> bool:
-        may_be_other_word = f in TAKES_ELEMENT or bool(error and not returns_null)
+    def is_doubtful(failure: HistoryOperation) -> bool:
+        error = _error_of(failure)
+        may_be_other_word = failure.f in TAKES_ELEMENT or bool(error and not returns_null)
         return says_not_found(error) or (may_be_other_word and not says_unavailable(error))
 
-    return [failure for failure in failures if is_doubtful(failure.f, _error_of(failure))]
+    return list(filter(is_doubtful, failures))
 
 
 def _error_of(failure: HistoryOperation) -> str:

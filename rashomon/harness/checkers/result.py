@@ -26,6 +26,7 @@ For example, a later read could find a write that appears to be lost.
 """
 
 
+_NOT_STORED = ("suggests_initial_value", "maelstrom_gap", "caused_by", "assertion", "rules_out")
 _STORED_IF_SET = (
     "omission",
     "replica_exit",
@@ -373,8 +374,8 @@ class CheckResult:
         if self.unmet is None:
             del result["unmet"]
         for finding in (*result["findings"], *result["allowed"]):
-            del finding["suggests_initial_value"], finding["maelstrom_gap"], finding["caused_by"], finding["assertion"]
-            del finding["rules_out"]
+            for name in _NOT_STORED:
+                del finding[name]
             for optional in _STORED_IF_SET:
                 if finding[optional] in (None, False):
                     del finding[optional]

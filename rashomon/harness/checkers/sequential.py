@@ -41,7 +41,14 @@ from rashomon.harness.checkers.text.describe import did, who
 from rashomon.harness.checkers.written_values import canonical_written
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, pair_events, successes_of
+from rashomon.harness.history.operations import (
+    NEVER,
+    HistoryOperation,
+    PairedOperations,
+    grouped,
+    pair_events,
+    successes_of,
+)
 from rashomon.harness.history.values import canonical, single_line
 
 MAX_OPERATIONS = 300
@@ -160,12 +167,11 @@ class Sequential(OperationsChecker):
             lines.append(
                 "The checker reached a limit while reducing this proof, so some of its operations may be irrelevant."
             )
-        sentence = "\n".join(lines)
         keys = {operation.key for operation in shown}
         end_ns = max(operation.return_ns or 0 for operation in needed)
         proof = [operation.as_json() for operation in shown]
         return Finding(
-            self.name, "no order", sentence, keys.pop() if len(keys) == 1 else None, proof, end_ns, is_minimal
+            self.name, "no order", "\n".join(lines), keys.pop() if len(keys) == 1 else None, proof, end_ns, is_minimal
         )
 
 
@@ -281,10 +287,9 @@ def _describe(operations: Sequence[HistoryOperation]) -> list[str]:
     """Describe the operations with one sentence per process, such as `p1 wrote 1 (n1) in x, then read null (n1) in y.`"""
     if len(operations) > _MAX_DESCRIBED_OPERATIONS:
         return [f"The proof has {len(operations)} operations."]
-    by_process: dict[str, list[str]] = {}
-    for operation in operations:
-        action = did(operation).removeprefix(f"{who(operation)} ")
-        by_process.setdefault(who(operation), []).append(
-            f"{action} in {single_line(operation.key)}" if operation.key else action
-        )
-    return [f"{process} {', then '.join(actions)}." for process, actions in by_process.items()]
+    return [f"{process} {', then '.join(map(_action, own))}." for process, own in grouped(operations, who).items()]
+
+
+def _action(operation: HistoryOperation) -> str:
+    action = did(operation).removeprefix(f"{who(operation)} ")
+    return f"{action} in {single_line(operation.key)}" if operation.key else action

@@ -89,11 +89,12 @@ class _Values:
         self.by_value = by_value
         ordered = sorted(by_value.values(), key=lambda value: value.write.began)
         self._deletes = [value.write for value in ordered if value.write.f == DELETE]
-        self._calls = [_Instant(value.write.began, value.write.call_ns) for value in ordered]
+        self._calls = [*(_Instant(value.write.began, value.write.call_ns) for value in ordered), _NEVER]
         self._positions = [value.write.began for value in ordered]
-        self._first_written_from = list(accumulate((value.written_by for value in reversed(ordered)), min))[::-1]
+        backward = accumulate((value.written_by for value in reversed(ordered)), min, initial=_NEVER)
+        self._first_written_from = list(backward)[::-1]
         """For each write in call order, the earliest instant by which that write or a later one had certainly taken
-        effect.
+        effect. Like `_calls`, the list ends with `_NEVER`.
         """
         self._all_written_up_to = list(accumulate((value.written_by.position for value in ordered), max))
         """For each write in call order, the position by which it and all earlier writes had certainly taken effect."""
@@ -108,21 +109,20 @@ class _Values:
     def overwritten_by(self, value: Hashable) -> _Instant:
         """Return the earliest instant by which the value had certainly been overwritten."""
         if value is None:
-            return self._first_written_from[0] if self._first_written_from else _NEVER
+            return self._first_written_from[0]
         written = self.by_value[value]
         index = bisect_right(self._positions, written.written_by.position)
-        later = self._first_written_from[index] if index < len(self._positions) else _NEVER
-        return min(later, written.replaced_by)
+        return min(self._first_written_from[index], written.replaced_by)
 
     def not_overwritten_before(self, value: Hashable) -> _Instant:
         """Return the instant until which the value had certainly not been overwritten."""
         if value is None:
-            return self._calls[0] if self._calls else _NEVER
+            return self._calls[0]
         own = self.by_value[value].write
         index = bisect_left(self._positions, own.began)
         if index and self._all_written_up_to[index - 1] > own.began:  # an earlier write was still pending
             return self._calls[index]
-        return self._calls[index + 1] if index + 1 < len(self._calls) else _NEVER
+        return self._calls[index + 1]
 
     def is_older(self, value: Hashable, other: Hashable) -> bool:
         """Return whether `value` was certainly written before `other`."""
@@ -202,10 +202,8 @@ class Staleness(SinglePassChecker):
                 self.count("reads")
                 if self._has_origin(history, values, operation):
                     self._measure(history, values, operation, known)
-            elif operation.f == DELETE and operation.result is not False:
-                known.append(_Seen(operation, True))
             elif operation.result is not False:
-                known.append(_Seen(canonical_written(operation), True))
+                known.append(_Seen(operation if operation.f == DELETE else canonical_written(operation), True))
 
     def _has_origin(self, history: KeyHistory, values: _Values, read: HistoryOperation) -> bool:
         """Return whether a write explains the value that was read. If not, add a finding."""
@@ -216,9 +214,7 @@ class Staleness(SinglePassChecker):
         failed = None if write else rejected_writes([*history.failed, *history.operations]).get((read.key, value))
         problem = problem_of_origin(read, write, failed, f"{who(read)} read {show(read.result)} by {returned(read)}")
         if problem is not None:
-            anomaly, sentence = problem
-            proof = list(filter(None, (read, write or failed)))
-            self.add_finding(anomaly, sentence, history, proof)
+            self.add_finding(*problem, history, list(filter(None, (read, write or failed))))
         return problem is None
 
     def _measure(self, history: KeyHistory, values: _Values, read: HistoryOperation, known: list[_Seen]) -> None:

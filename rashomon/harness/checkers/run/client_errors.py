@@ -106,15 +106,13 @@ class ClientErrors(Checker):
         result = self._check_for_bugs(history, options, errors, found_nothing)
         if (overload := _describe_overload(errors)) is None:
             return result
-        statistics = {**result.statistics, OVERLOAD: overload}
-        return self._unknown(overload, statistics, unmet=OPERATIONS_WORKED)
+        return self._unknown(overload, {**result.statistics, OVERLOAD: overload}, unmet=OPERATIONS_WORKED)
 
     def _check_for_bugs(
         self, history: Sequence[Event], options: CheckOptions, errors: Sequence[ErrorCount], found_nothing: set[str]
     ) -> CheckResult:
         if options.requests_may_be_wrong and (sentence := _misunderstanding_in(history)):
-            statistics = {MISUNDERSTANDING: sentence, "doubt": sentence}
-            return self._unknown(sentence, statistics)
+            return self._unknown(sentence, {MISUNDERSTANDING: sentence, "doubt": sentence})
         if errors and options.requests_may_be_wrong and (unusable := find_unusable_operation(history)):
             statistics = {"unusable": unusable.f, "doubt": unusable.sentence, "stall_doubt": unusable.sentence}
             return self._unknown(unusable.sentence, statistics, unmet=OPERATIONS_WORKED)
@@ -298,15 +296,24 @@ def _outages(history: Sequence[Event]) -> list[_Outage]:
             continue
         cuts_links = recorded_fault_traits(injection.fault).isolation is not None  # a delayed link times out too
         for row in injection.measurements:
-            link = str(row.get("link"))
-            is_cut = cuts_links and row.get("expected") in ("timeout", "refused")
-            if row.get("as_expected") is not True:
-                continue
-            if row.get("state") == "down":
-                outages.append(_Outage(injection.applied_at, injection.healing_at, str(row.get("replica"))))
-            elif is_cut and link.startswith(f"{CLIENT}->"):
-                outages.append(_Outage(injection.applied_at, injection.healing_at, link.partition("->")[2]))
+            source, _, target = str(row.get("link")).partition("->")
+            is_down = row.get("state") == "down"
+            is_cut = cuts_links and source == CLIENT and row.get("expected") in ("timeout", "refused")
+            if row.get("as_expected") is True and (is_down or is_cut):
+                replica = str(row.get("replica")) if is_down else target
+                outages.append(_Outage(injection.applied_at, injection.healing_at, replica))
     return sorted(outages)
+
+
+def _completions(history: Iterable[Event]) -> Iterator[tuple[int, Event]]:
+    """Yield the completion of each operation, with the time of its call."""
+    called: dict[Any, int] = {}
+    for event in history:
+        process = event.get("process")
+        if event.get("type") == "invoke":
+            called[process] = event.get("time", 0)
+        elif process not in (NEMESIS, HARNESS):
+            yield called.get(process, 0), event
 
 
 def _successes_while_unreachable(history: Sequence[Event]) -> tuple[int, Counter[str]]:
@@ -323,19 +330,15 @@ def _successes_while_unreachable(history: Sequence[Event]) -> tuple[int, Counter
     replicas = set(known[0]) if known else None
     without_replica, elsewhere = 0, Counter[str]()
     active: list[_Outage] = []
-    called: dict[Any, int] = {}
-    for event in history:
-        process, kind, time = event.get("process"), event.get("type"), event.get("time", 0)
-        if process in (NEMESIS, HARNESS) or event.get("replica") == RESOURCE:
+    for called, event in _completions(history):
+        if event.get("replica") == RESOURCE:
             continue
-        if kind == "invoke":
-            called[process] = time
-            continue
+        time = event.get("time", 0)
         while waiting and waiting[-1].began < time:
             active.append(waiting.pop())
         active = [outage for outage in active if outage.ended > time]
-        if kind == "ok" and active:
-            unreachable = {outage.replica for outage in active if outage.began < called.get(process, 0)}
+        if event.get("type") == "ok" and active:
+            unreachable = {outage.replica for outage in active if outage.began < called}
             if unreachable == replicas:
                 without_replica += 1
             elif event.get("replica") in unreachable:
@@ -403,17 +406,11 @@ def _overruns(history: Iterable[Event]) -> int:
     The result is also 0 if the client itself ended at least as many similarly slow operations. Connection attempts are
     not counted, because each of their steps may take the full timeout.
     """
-    called: dict[Any, int] = {}
     given_up, ended = list[int](), list[int]()
-    for event in history:
-        process, kind, error = event.get("process"), event.get("type"), str(event.get("error"))
-        if process in (NEMESIS, HARNESS):
-            continue
-        if kind == "invoke":
-            called[process] = event.get("time", 0)
-        elif kind == "info" and not is_connect_failure(error):
+    for called, event in _completions(history):
+        if event.get("type") == "info" and not is_connect_failure(error := str(event.get("error"))):
             durations = given_up if OperationError.parse(error).was_abandoned else ended
-            durations.append(event.get("time", 0) - called[process])
+            durations.append(event.get("time", 0) - called)
     shortest = min(given_up, default=0)
     kept = sum(duration > shortest / 2 for duration in ended)
     return len(given_up) if len(given_up) > max(_MAX_OVERRUNS, kept) else 0

@@ -54,8 +54,7 @@ class FaultsChecker(Checker):
         if not injections and (missed := [str(event["value"]) for event in history if event.get("never_triggered")]):
             verdict, sentence = "unknown", f"no fault took effect: {'; '.join(missed)}"
         elif unreached := [str(event["value"]) for event in history if event.get("is_essential")]:
-            verdict = "unknown"
-            sentence = unreached[0]
+            verdict, sentence = "unknown", unreached[0]
         statistics = _statistics(injections)
         if verdict == "valid" and (files := untracked_files(injections)):
             statistics[UNTRACKED_FILES] = files
@@ -133,7 +132,7 @@ def describe_failed_healings(injections: Sequence[RecordedInjection]) -> str:
     """Describe the faults that could not be healed, as in `healing kill #2 failed (and 1 more): ...`. Empty if all were
     healed.
     """
-    unhealed = [injection for injection in injections if _is_unhealed(injection)]
+    unhealed = list(filter(_is_unhealed, injections))
     if not unhealed:
         return ""
     first = unhealed[0]
@@ -154,7 +153,7 @@ def describe_failed_healings(injections: Sequence[RecordedInjection]) -> str:
 def _outlasts_healing(other: RecordedInjection, healed: RecordedInjection) -> bool:
     if other.applied_at is None or healed.ended is None:
         return False
-    return other.applied_at < healed.ended and (other.ended is None or healed.ended < other.ended)
+    return other.applied_at < healed.ended < other.ended_or_never
 
 
 def _verdict(injections: Sequence[RecordedInjection], faults_expected: bool) -> tuple[Verdict, str]:

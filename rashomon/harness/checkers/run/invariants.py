@@ -45,10 +45,9 @@ class ReportedViolations(Checker):
             return CheckResult(self.name, "violation", f"{count}: {first_line(findings[0].sentence)}", findings)
         if kept := list(recorded_by_harness(history, INVARIANTS_KEPT)):
             return CheckResult(self.name, "valid", str(kept[-1]["value"]))
-        sentence = (
+        return self._unknown(
             "invariants are checked only in runs that are simulated or use local processes, and that run to the end"
         )
-        return self._unknown(sentence)
 
 
 def _describe(event: Event) -> str:

@@ -94,8 +94,7 @@ class Liveness(Checker):
             return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, statistics)
         if doubts:
             return self._unknown("; ".join(doubts), statistics)
-        untested = "no replica crashed, but the run ended before recovery was tested"
-        sentence = progress[0] if progress else untested
+        sentence = progress[0] if progress else "no replica crashed, but the run ended before recovery was tested"
         if statistics:
             sentence += f"; {', '.join(statistics['silent_replicas'])} served no operation after healing"
         return CheckResult(self.name, "valid", sentence, statistics=statistics)

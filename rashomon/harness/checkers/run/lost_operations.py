@@ -10,6 +10,7 @@ writes that a later write may have overwritten. Locks and appended strings are n
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.model import Model
@@ -17,7 +18,15 @@ from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import DELETE, RETURNS_VALUE, SETS_VALUE, UPDATES
-from rashomon.harness.history.operations import HistoryOperation, calls_of, end_of, pair_events, precedes, successes_of
+from rashomon.harness.history.operations import (
+    HistoryOperation,
+    calls_of,
+    end_of,
+    grouped,
+    pair_events,
+    precedes,
+    successes_of,
+)
 from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, list_first
 
@@ -54,9 +63,8 @@ def keys_with_lost_operations(history: Sequence[Event], model: Model) -> set[str
     begin = final_reads_begin(history) if traits_of(model).lost_operations_rule is not None else None
     if begin is None:
         return set()
-    by_key: dict[str, list[HistoryOperation]] = {event["key"]: [] for event in history[begin:] if "key" in event}
-    for operation in pair_events(history, lambda operation: operation.key in by_key).operations:
-        by_key[operation.key].append(operation)
+    keys = {event["key"] for event in history[begin:] if "key" in event}
+    by_key = grouped(pair_events(history, lambda operation: operation.key in keys).operations, attrgetter("key"))
     return {key for key, operations in by_key.items() if find_lost_operations(key, operations, model, begin)}
 
 

@@ -6,7 +6,6 @@ finding counts only if it holds under both readings, and so does `valid`.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
@@ -16,6 +15,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding, worst
 from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, Conditions
 from rashomon.harness.history.events import NEW_RESPONSE, Event
 from rashomon.harness.history.operation_errors import LISTED_REFUSAL, OperationError, unexpected_status
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.history.response_forms import ResponseForm, as_flow_yaml, merge_forms
 from rashomon.harness.text import counted, join_names
 
@@ -94,17 +94,17 @@ def _completions(operations: Collection[dict[str, Any]]) -> set[tuple[Any, Any]]
 def _describe(doubtful: Sequence[Event], unproved: Sequence[Finding]) -> str:
     """Quote the responses that matter most, each with the entry that settles its meaning."""
     in_proofs = _completions([operation for finding in unproved for operation in finding.operations])
-    events_by_kind: dict[tuple[str, str], list[Event]] = {}
-    uses: Counter[tuple[str, str]] = Counter()
-    for event in doubtful:
-        kind = event["f"], _form_of(event).shape
-        events_by_kind.setdefault(kind, []).append(event)
-        uses[kind] += (event["process"], event["time"]) in in_proofs
-    kinds = sorted(events_by_kind, key=lambda kind: (-uses[kind], -len(events_by_kind[kind])))
+
+    def weight(events: Sequence[Event]) -> tuple[int, int]:
+        return sum((event["process"], event["time"]) in in_proofs for event in events), len(events)
+
+    kinds = sorted(
+        grouped(doubtful, lambda event: (event["f"], _form_of(event).shape)).values(), key=weight, reverse=True
+    )
     anomalies = list(dict.fromkeys(finding.anomaly for finding in unproved))
     subject = f"a possible {join_names(anomalies)} would rest" if anomalies else "a verdict would rest"
     sentences = [f"{subject} on responses that the description does not list"]
-    sentences += [_describe_kind(events_by_kind[kind]) for kind in kinds[:_MAX_QUOTED]]
+    sentences += map(_describe_kind, kinds[:_MAX_QUOTED])
     if others := kinds[_MAX_QUOTED:]:
         sentences.append(f"history.jsonl has {counted(len(others), 'more form')}, under `{NEW_RESPONSE}`")
     return ". ".join(sentences)

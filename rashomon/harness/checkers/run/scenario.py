@@ -5,13 +5,13 @@ If several operations differ from the scenario, the result describes the first d
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
 from collections.abc import Sequence
+from operator import attrgetter
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import HistoryOperation, in_call_order, pair_events
+from rashomon.harness.history.operations import HistoryOperation, grouped, in_call_order, pair_events
 from rashomon.harness.history.values import canonical, show, single_line
 
 
@@ -29,19 +29,15 @@ class ScenarioChecker(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if options.scenario is None:
             return self._unknown("the run has no scenario: remove this checker from the campaign")
-        record = pair_events(history)
-        by_process: dict[int | str, deque[HistoryOperation]] = defaultdict(deque)
-        for operation in in_call_order(record.with_failed()):
-            by_process[operation.process].append(operation)
+        by_process = grouped(in_call_order(pair_events(history).with_failed()), attrgetter("process"))
         checked = 0
         for number, expected in enumerate(options.scenario, 1):
             waiting = by_process[expected.process]
-            actual = waiting.popleft() if waiting else None
+            actual = waiting.pop(0) if waiting else None
             if expected.outcome is None:
                 continue
             checked += 1
-            difference = _difference(expected, actual)
-            if difference:
+            if difference := _difference(expected, actual):
                 sentence = (
                     f"the run deviated from the scenario: operation {number}, {_describe(expected)}, {difference}"
                 )

@@ -54,13 +54,12 @@ def _as_missing(result: CheckResult) -> CheckResult:
 
 
 def _renamed(finding: Finding) -> Finding:
-    if finding.anomaly in (*LOSSES, "resurrected element"):
+    anomaly = finding.anomaly
+    if anomaly in (*LOSSES, "resurrected element"):
         anomaly = MISSING_WRITE
-    elif guarantee_of(finding.anomaly) == DELETES_KEPT:
+    elif guarantee_of(anomaly) == DELETES_KEPT:
         anomaly = MISSING_DELETE
-    elif finding.anomaly == REPLICA_BEHIND:
-        anomaly = REPLICA_BEHIND
-    else:
+    elif anomaly != REPLICA_BEHIND:
         return finding
     _, *facts = finding.sentence.splitlines()
     return replace(finding, anomaly=anomaly, sentence="\n".join([_HEADLINES[anomaly], *facts, _NOT_AWAITED]))

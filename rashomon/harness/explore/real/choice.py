@@ -89,12 +89,15 @@ class RunChoice:
 
     def with_value_kinds(self, shares: Mapping[ValueKind, float]) -> RunChoice:
         """Return the run with these kinds of value. Without `shares`, it writes only small integers."""
-        options = {name: value for name, value in self.workload_options.items() if name != "value_kinds"}
-        return replace(self, workload_options={**options, "value_kinds": dict(shares)} if shares else options)
+        return self._with_option("value_kinds", dict(shares))
 
     def with_ballast(self, mib: int) -> RunChoice:
-        options = {name: value for name, value in self.workload_options.items() if name != BALLAST_MIB}
-        return replace(self, workload_options={**options, BALLAST_MIB: mib} if mib else options)
+        return self._with_option(BALLAST_MIB, mib)
+
+    def _with_option(self, option: str, setting: object) -> RunChoice:
+        """Return the run with an option of its workload, or without that option if `setting` is empty or zero."""
+        options = {name: value for name, value in self.workload_options.items() if name != option}
+        return replace(self, workload_options={**options, option: setting} if setting else options)
 
     @property
     def ballast_mib(self) -> int:

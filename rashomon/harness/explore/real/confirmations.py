@@ -51,13 +51,14 @@ class Confirmations:
 
     def postpone(self) -> None:
         """Leave the pending repeats to the next invocation. Meanwhile, only doubted damage keeps the verdict `unknown`."""
-        choice_by_run = {_repeated_run(trial): trial.choice for trial in self.pending}
-        for index, run in enumerate(self._state.runs):
-            run.due_repeat = choice_by_run.get(index)
+        runs = self._state.runs
+        for run in runs:
+            run.due_repeat = None
         for trial in self.pending:
-            self._state.runs[_repeated_run(trial)].due_attempt = trial.attempt
-            if trial.confirms is not None and not self._state.runs[trial.confirms].doubted:
-                self._state.runs[trial.confirms].set_aside = "postponed"
+            run = runs[_repeated_run(trial)]
+            run.due_repeat, run.due_attempt = trial.choice, trial.attempt
+            if trial.confirms is not None and not run.doubted:
+                run.set_aside = "postponed"
 
     def discount(self, trial: Trial, outcome: RunOutcome) -> RunOutcome:
         """Return what counts of the outcome of a run next to other clusters."""

@@ -9,6 +9,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.spec.trigger import MAX_CALL_PATTERNS
 
 _FEW = 3
@@ -31,11 +32,9 @@ def suspects_of(findings: Sequence[Finding], injections: Sequence[RecordedInject
     likely = _riskiest_first(window)
     outages = [held for held in everything if not held.is_recovering]
     guesses = [likely[:1], window[:1], outages, *_parts(likely), window, *_parts(_riskiest_first(everything))]
-    by_points: dict[frozenset[str], Suspects] = {}
-    for suspects in guesses:
-        if 0 < len(suspects) < len(everything):
-            by_points.setdefault(frozenset(held.point for held in suspects), suspects)
-    return [*by_points.values(), everything]
+    smaller = (suspects for suspects in guesses if 0 < len(suspects) < len(everything))
+    by_points = grouped(smaller, lambda suspects: frozenset(held.point for held in suspects))
+    return [*(same[0] for same in by_points.values()), everything]
 
 
 def _end_of(finding: Finding) -> float:
@@ -60,10 +59,7 @@ def _riskiest_first(suspects: Suspects) -> Suspects:
 
 
 def _distinct(crashes: Sequence[HeldCall]) -> Suspects:
-    by_point: dict[str, HeldCall] = {}
-    for held in crashes:
-        by_point.setdefault(held.point, held)
-    return list(by_point.values())
+    return [same[0] for same in grouped(crashes, lambda held: held.point).values()]
 
 
 def _parts(suspects: Suspects) -> Iterator[Suspects]:

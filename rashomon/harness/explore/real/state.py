@@ -517,20 +517,18 @@ class SearchState(BaseModel):
 
     def _untested_kinds(self, subject: int) -> dict[str, str]:
         """Return why each kind of fault is untested, if the replicas do not restart after it, or no run could decide it."""
-        tests = [
-            test for run in self.runs if run.subject == subject and run.guarantees for test in run.guarantees.tests
-        ]
+        runs = [run for run in self.runs if run.subject == subject]
+        tests = [test for run in runs if run.guarantees for test in run.guarantees.tests]
         decided = {test.faults for test in tests if test.outcome != "unknown"}
-        summaries = (run.guarantees for run in self.runs if run.set_aside == "accepted" and run.subject == subject)
+        summaries = (run.guarantees for run in runs if run.set_aside == "accepted")
         decided.update(
             kind for summary in summaries if summary for damage in summary.accepted for kind in damage.faults
         )
         reasons = {kind: self.excluded_kinds[subject][kind] for kind in self.unknown_kinds.get(subject, ())}
         for rule in (TRACKED_FILES, DECIDED):
-            for test in (
-                test for test in tests if test.reason == rule.name and test.faults not in {*decided, NO_FAULT}
-            ):
-                reasons.setdefault(test.faults, rule.explain(test.detail))
+            for test in tests:
+                if test.reason == rule.name and test.faults not in {*decided, NO_FAULT}:
+                    reasons.setdefault(test.faults, rule.explain(test.detail))
         return reasons
 
     def set_aside_earlier_doubts(self) -> None:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, begin_of
 from rashomon.harness.text import shorten
 from rashomon.harness.workloads.value_kinds import LENGTH_BY_KIND, ValueKind, kind_of
 
@@ -77,7 +77,7 @@ def _reads_of(kind: ValueKind, operations: Sequence[HistoryOperation]) -> list[H
     """Return the reads that should have returned a value of a kind, because the latest change of their key wrote one."""
     kind_by_key: dict[str, ValueKind | None] = {}
     reads = []
-    for operation in sorted(operations, key=lambda operation: operation.began):
+    for operation in sorted(operations, key=begin_of):
         if operation.f == "read":
             if kind_by_key.get(operation.key) == kind:
                 reads.append(operation)
