@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal
 
@@ -26,7 +26,7 @@ For example, a later read could find a write that appears to be lost.
 """
 
 
-_NOT_STORED = ("suggests_initial_value", "maelstrom_gap", "caused_by", "assertion", "rules_out")
+_NOT_STORED = ("suggests_initial_value", "maelstrom_gap", "caused_by", "assertion")
 _STORED_IF_SET = (
     "omission",
     "replica_exit",
@@ -240,8 +240,6 @@ class Finding:
     """The loss in the same run that explains this finding, such as `lost write`. This field is not stored in `results.json`."""
     assertion: str = field(default="", repr=False, compare=False, kw_only=True)
     """The name of the failed assertion, if the finding reports one. This field is not stored in `results.json`."""
-    rules_out: Sequence[str] = field(default=(), repr=False, compare=False, kw_only=True)
-    """The weakest isolation levels that an allowed anomaly violates. This field is not stored in `results.json`."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence))

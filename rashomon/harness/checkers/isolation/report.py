@@ -197,7 +197,7 @@ class _IsolationCheck:
             except Stopped:
                 continue
             if finding.anomaly != LOST_WRITE:
-                yield replace(finding, rules_out=[model.name])
+                yield finding
 
     def _satisfies_within_half_the_time(self, model: IsolationModel) -> bool:
         try:

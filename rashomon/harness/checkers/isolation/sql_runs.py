@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any, Final, Literal, NamedTuple, TypedDict
 
 from rashomon.harness.checkers.isolation.checker import STRONGEST
-from rashomon.harness.checkers.isolation.models import MODEL_OF, NAME
+from rashomon.harness.checkers.isolation.models import NAME
 from rashomon.harness.checkers.isolation.sql_parts import SqlTransaction, events_of, on_key, suspect_keys
 from rashomon.harness.checkers.result import CheckResult, Finding, identity_of, worst
 from rashomon.harness.history.sql_levels import SQL_LEVELS, level_on_standby
@@ -116,12 +116,10 @@ def _check_part(part: _SqlPart, check: Check, first_fault_ns: float) -> tuple[Ch
             result = replace(early, statistics=early.statistics | {name: result.statistics[name] for name in _SUMMED})
     levels = result.statistics if "broken" in result.statistics else check(events, STRONGEST).statistics
     broken = levels.get("broken", [])
-    promised = [name for name in broken if MODEL_OF[part.required].implies(MODEL_OF[name])]
-    findings = [replace(finding, rules_out=promised) for finding in result.findings]
     allowed = list(result.allowed)
-    if part.level in _LEVELS_WITH_SNAPSHOTS and not findings:
+    if part.level in _LEVELS_WITH_SNAPSHOTS and not result.findings:
         allowed += _hidden_anomalies(part, broken, {finding.anomaly for finding in allowed}, check)
-    findings, allowed = ([_with_levels(finding, part) for finding in own] for own in (findings, allowed))
+    findings, allowed = ([_with_levels(finding, part) for finding in own] for own in (result.findings, allowed))
     counted = [
         transaction
         for transaction in part.transactions
@@ -152,7 +150,7 @@ def _hidden_anomalies(part: _SqlPart, broken: Sequence[str], known: set[str], ch
         for key in keys[:_MAX_SUSPECTS]:
             findings = check(events_of(on_key(part.transactions, key)), model).findings
             if findings and findings[0].anomaly == anomaly:
-                yield replace(findings[0], rules_out=[model])
+                yield findings[0]
                 break
 
 
