@@ -185,6 +185,10 @@ def create_table(login: Login, table: str) -> None:
         raise
 
 
+def was_emptied(login: Login, table: str) -> bool:
+    return False
+
+
 def drop_table(login: Login, table: str) -> None:
     _execute(login, f"DROP TABLE IF EXISTS {table}")
 

@@ -138,7 +138,17 @@ def create_table(login: Login, table: str) -> None:
             can_publish
             and connection.execute(f"SELECT 1 FROM pg_publication_tables WHERE tablename = '{table}'").fetchone()
         ):
-            connection.execute(f"ALTER TABLE {table} SET UNLOGGED")
+            connection.execute(f"ALTER TABLE {table} SET UNLOGGED; INSERT INTO {table} VALUES ('marker', NULL)")
+
+
+def was_emptied(login: Login, table: str) -> bool:
+    """A crash or a failover empties an unlogged table, and so removes the row that `create_table` has inserted."""
+    query = (
+        f"SELECT 1 FROM pg_class WHERE relname = '{table}' AND relpersistence = 'u' "
+        f"AND NOT EXISTS (SELECT 1 FROM {table} WHERE key = 'marker')"
+    )
+    with _transaction(login) as connection:
+        return connection.execute(query).fetchone() is not None
 
 
 def drop_table(login: Login, table: str) -> None:

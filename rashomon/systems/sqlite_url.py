@@ -106,6 +106,10 @@ def create_table(login: Login, table: str) -> None:
         raise DatabaseFailure(getattr(error, "strerror", None) or str(error), is_rejection=True) from None
 
 
+def was_emptied(login: Login, table: str) -> bool:
+    return False
+
+
 def drop_table(login: Login, table: str) -> None:
     path = Path(login["path"])
     if not path.exists():

@@ -317,7 +317,7 @@ class RealRun:
         errors = list(cluster.host.own_errors)
         if system.expects_disk_faults:
             errors.append(INTERRUPTED_CALL)
-        problem = describe_own_error(self.directory / "logs", errors)
+        problem = describe_own_error(self.directory / "logs", errors) or system.describe_lost_resources()
         if not problem and system.expects_disk_faults:
             problem = _interruption_in_log_files(cluster)
         if problem:

@@ -12,6 +12,7 @@ import os
 import secrets
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property
 from typing import Annotated, Any, ClassVar, Literal, NamedTuple
 
@@ -195,6 +196,15 @@ class DatabaseSystem(ExternalSystem):
     @property
     def _leftover_warning(self) -> str:
         return f"the table {self._table} remains in {self.url}; remove it with `DROP TABLE {self._table}`. Dropping it failed"
+
+    def describe_lost_resources(self) -> str | None:
+        with suppress(DatabaseFailure):
+            if load_driver(self.url.scheme).was_emptied(self._endpoint.login, self._table):
+                return (
+                    "the server has crashed or failed over, which emptied Rashomon's unlogged table: see the server's log, "
+                    "and test crashes in a database without a publication"
+                )
+        return None
 
     def release_resources(self) -> None:
         keeper, self._keeper = self._keeper, None

@@ -47,6 +47,9 @@ class DatabaseDriver(Protocol):
 
     def create_table(self, login: Login, table: str) -> None: ...
 
+    def was_emptied(self, login: Login, table: str) -> bool:
+        """Return whether the table has lost its rows because `create_table` could not make it durable."""
+
     def drop_table(self, login: Login, table: str) -> None:
         """Drop the table if it exists."""
 

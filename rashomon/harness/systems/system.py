@@ -343,6 +343,10 @@ class System(ABC):
     def acquire_resources(self) -> None:  # noqa: B027
         """Create what a cluster needs inside an already running system, such as a table. Called before clients start."""
 
+    def describe_lost_resources(self) -> str | None:
+        """Return why a run can have no findings, if its resources were not made to survive what has happened."""
+        return None
+
     def release_resources(self) -> None:  # noqa: B027
         """Undo `acquire_resources`, even if it failed or was never called. Called after all clients have ended."""
 

@@ -100,6 +100,9 @@ def test_the_table_reaches_no_subscriber(postgresql, published, is_logged):
         assert postgresql.execute("SELECT tablename FROM pg_publication_tables").fetchall() == [("kv",)]
         is_permanent = "SELECT relpersistence = 'p' FROM pg_class WHERE relkind = 'r' AND relname ~ '^rashomon_'"
         assert postgresql.execute(is_permanent).fetchall() == [(is_logged,)]
+        assert system.describe_lost_resources() is None
+        postgresql.execute(f"TRUNCATE {system.client_options['table']}")  # as the recovery from a crash does
+        assert (system.describe_lost_resources() is None) == is_logged
     finally:
         system.release_resources()
         postgresql.execute("DROP PUBLICATION mine")
