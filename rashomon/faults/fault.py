@@ -74,7 +74,7 @@ from rashomon.faults.cluster import SPARE, Link
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.faults.context import FaultContext
 from rashomon.faults.services import NO_SERVICES, ServiceMap
-from rashomon.faults.traits import FaultTraits
+from rashomon.faults.traits import FaultTraits, OptionsByName
 
 
 class FaultOptions(BaseModel):
@@ -217,7 +217,7 @@ class Fault(ABC):
         self.options = options
 
     @classmethod
-    def implied_options(cls, stated: Mapping[str, Any]) -> dict[str, Any]:
+    def implied_options(cls, stated: OptionsByName) -> dict[str, Any]:
         """Return the further options that the options stated by a user need in order to take effect.
 
         They are added when a campaign or a request is read, and never to the options of a stored run.
@@ -236,7 +236,7 @@ class Fault(ABC):
         return {}
 
     @property
-    def changed_system_options(self) -> Mapping[str, Any]:
+    def changed_system_options(self) -> OptionsByName:
         """The options of the system that this fault changes. The software that they need is checked before the run."""
         return {}
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import permutations, product, starmap
 from typing import Any, NamedTuple
 
@@ -25,7 +25,7 @@ from rashomon.faults.probing import (
 from rashomon.faults.services import every_link, services_of
 from rashomon.faults.sides import choose_sides, sides_problem
 from rashomon.faults.targets import choose_targets, named_containers, target_problem, with_roles, without_routers
-from rashomon.faults.traits import FaultTraits, MinorityState, TargetIsolation
+from rashomon.faults.traits import FaultTraits, MinorityState, OptionsByName, TargetIsolation
 
 Groups = Sequence[Sequence[str]]
 
@@ -120,14 +120,14 @@ class PartitionIsolation(TargetIsolation):
     def one_way(self, target: str) -> list[dict[str, Any]]:
         return [{"shape": "one-way", "target": target, "direction": direction} for direction in _DIRECTIONS]
 
-    def uses_target(self, options: Mapping[str, Any]) -> bool:
+    def uses_target(self, options: OptionsByName) -> bool:
         return options.get("shape", PartitionOptions().shape) in SHAPES_WITH_TARGET
 
-    def depends_only_on_target(self, options: Mapping[str, Any]) -> bool:
+    def depends_only_on_target(self, options: OptionsByName) -> bool:
         return self.uses_target(options) and options["shape"] != "partial"
 
     def for_long_isolation(
-        self, target: str, options: Mapping[str, Any], stated: Collection[str], rng: random.Random
+        self, target: str, options: OptionsByName, stated: Collection[str], rng: random.Random
     ) -> dict[str, Any]:
         shape = "isolate" if options.get("clients") else rng.choice(("isolate", "isolate", "one-way"))
         chosen = {"shape": shape, "target": target}
@@ -135,7 +135,7 @@ class PartitionIsolation(TargetIsolation):
             chosen["direction"] = rng.choice(_DIRECTIONS)
         return chosen
 
-    def for_trigger(self, options: Mapping[str, Any], rng: random.Random) -> dict[str, Any]:
+    def for_trigger(self, options: OptionsByName, rng: random.Random) -> dict[str, Any]:
         shape = rng.choice(("isolate", "isolate", "isolate", "one-way", "partial", "partial", "partial"))
         # Keep the campaign's value of `clients` instead of randomizing it. An isolated replica can return stale results
         # only while clients still reach it.
@@ -146,7 +146,7 @@ class PartitionIsolation(TargetIsolation):
         # reconnect before the run ends.
         return {"block": "refuse" if is_long else rng.choice(["drop", "refuse"])}
 
-    def minority_states(self, fixed_options: Mapping[str, Any]) -> Sequence[MinorityState]:
+    def minority_states(self, fixed_options: OptionsByName) -> Sequence[MinorityState]:
         if "shape" not in fixed_options:
             return "isolated", "deaf", "mute"
         if fixed_options["shape"] == "one-way":
@@ -245,7 +245,7 @@ class Partition(Fault):
     )
 
     @classmethod
-    def implied_options(cls, stated: Mapping[str, Any]) -> dict[str, Any]:
+    def implied_options(cls, stated: OptionsByName) -> dict[str, Any]:
         if stated.keys() & {"shape", "from", "to"}:
             return {}
         if "sides" in stated:

@@ -22,7 +22,7 @@ from rashomon.faults.processes import ProcessFault
 from rashomon.faults.real_disks import is_left_out, real_disks_of
 from rashomon.faults.scripts import wait_until_whole
 from rashomon.faults.targets import TARGET_DESCRIPTION, TargetOptions, candidates_of, choose_targets, is_single_target
-from rashomon.faults.traits import FaultTraits
+from rashomon.faults.traits import FaultTraits, OptionsByName
 
 _POLL_SECONDS = 0.1
 MAX_STOP_SECONDS = 25.0
@@ -60,10 +60,10 @@ class RestartableCluster(Cluster, Protocol):
         This method is optional.
         """
 
-    def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
+    def change_options(self, replica: str, changes: OptionsByName) -> None:
         """Change the system's options for all later starts of one replica in this run."""
 
-    def runs_with(self, replica: str, options: Mapping[str, Any]) -> bool:
+    def runs_with(self, replica: str, options: OptionsByName) -> bool:
         """Measure whether the replica is running, and was started in a way that depends on these options."""
 
     def command_lines(self, replica: str) -> list[str]:
@@ -275,7 +275,7 @@ class Upgrade(Restart):
     traits = replace(Restart.traits, restarts_unchanged=False, hits_triggering_replica=False)
 
     @property
-    def changed_system_options(self) -> Mapping[str, Any]:
+    def changed_system_options(self) -> OptionsByName:
         return self.options.to
 
     def unsupported_reason(self, run: RunContext) -> str | None:

@@ -10,10 +10,12 @@ from __future__ import annotations
 import hashlib
 import random
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import Any, Protocol, TypeVar
+
+from rashomon.faults.traits import OptionsByName
 
 INTERVAL_JITTER = 0.2
 """The fraction of `every_seconds` by which the interval between two injections varies at random."""
@@ -28,7 +30,7 @@ class ChoiceLike(Protocol):
     @property
     def fault(self) -> str: ...
     @property
-    def options(self) -> Mapping[str, Any]: ...
+    def options(self) -> OptionsByName: ...
     @property
     def for_seconds(self) -> float: ...
     @property

@@ -30,6 +30,7 @@ from rashomon.faults.cluster import CLIENT, SPARE, Cluster, term_sort_key
 from rashomon.faults.fault import FaultOptions, RunContext
 from rashomon.faults.parallel import results_by_item
 from rashomon.faults.services import NO_SERVICES, SERVICE_PREFIX, ServiceMap, services_of, targets_of
+from rashomon.faults.traits import OptionsByName
 
 TARGETS = {
     "one": "one replica, chosen at random among those that the fault can affect",
@@ -102,7 +103,7 @@ def part_problem(part: object) -> str | None:
     return None
 
 
-def replace_targets(options: Mapping[str, Any], replacement: Callable[[str], str]) -> dict[str, Any]:
+def replace_targets(options: OptionsByName, replacement: Callable[[str], str]) -> dict[str, Any]:
     """Return a copy of a fault's options in which every target is replaced, including those in `from`, `to` and `sides`."""
 
     def replaced(value: Any) -> Any:
@@ -113,7 +114,7 @@ def replace_targets(options: Mapping[str, Any], replacement: Callable[[str], str
     return {name: replaced(value) if name in _OPTIONS_WITH_TARGETS else value for name, value in options.items()}
 
 
-def targets_in(options: Mapping[str, Any]) -> list[str]:
+def targets_in(options: OptionsByName) -> list[str]:
     """Return every target that a fault's options name."""
     targets = []
 

@@ -19,6 +19,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
+OptionsByName = Mapping[str, Any]
+"""The options of a fault, a system or a workload by name, as a campaign states them."""
+
 Category = Literal[
     "link", "message", "packet", "crash", "restart", "pause", "clock", "disk", "membership", "promotion", "client"
 ]
@@ -53,16 +56,16 @@ class TargetIsolation:
         """Return a list of option sets, each of which cuts off the target in only one direction."""
         return []
 
-    def uses_target(self, options: Mapping[str, Any]) -> bool:
+    def uses_target(self, options: OptionsByName) -> bool:
         """Return whether the option `target` has an effect with these options."""
         return True
 
-    def depends_only_on_target(self, options: Mapping[str, Any]) -> bool:
+    def depends_only_on_target(self, options: OptionsByName) -> bool:
         """Return whether the same links are cut if a `target` such as `leader` is replaced with the replica's name."""
         return self.uses_target(options)
 
     def for_long_isolation(
-        self, target: str, options: Mapping[str, Any], stated: Collection[str], rng: random.Random
+        self, target: str, options: OptionsByName, stated: Collection[str], rng: random.Random
     ) -> dict[str, Any]:
         """Choose options that cut off the target for a long time.
 
@@ -71,7 +74,7 @@ class TargetIsolation:
         """
         return self.isolate(target)
 
-    def for_trigger(self, options: Mapping[str, Any], rng: random.Random) -> dict[str, Any]:
+    def for_trigger(self, options: OptionsByName, rng: random.Random) -> dict[str, Any]:
         """Choose options that cut off the replica in which a trigger event occurs. `options` holds the options from the
         campaign.
         """
@@ -81,7 +84,7 @@ class TargetIsolation:
         """Choose default options for a real cluster, whose replicas must reconnect soon after the fault is healed."""
         return {}
 
-    def minority_states(self, fixed_options: Mapping[str, Any]) -> Sequence[MinorityState]:
+    def minority_states(self, fixed_options: OptionsByName) -> Sequence[MinorityState]:
         """Return the ways in which the fault can impair a minority of the replicas. `fixed_options` holds the options
         that cannot change, and all other options may vary.
 

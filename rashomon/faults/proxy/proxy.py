@@ -6,6 +6,7 @@ import asyncio
 import os
 import socket
 from collections.abc import Sequence
+from dataclasses import asdict
 from typing import Any
 
 from rashomon.faults.proxy.address import join_address, split_address
@@ -56,10 +57,7 @@ class Proxy:
             "connections": self.accepted,
             "open_connections": len(self._connections),
             "buffered_bytes": sum(connection.buffered_bytes for connection in self._connections),
-            **{
-                stream: {"passed_bytes": counters.passed_bytes, "dropped_bytes": counters.dropped_bytes}
-                for stream, counters in self.counters.items()
-            },
+            **{stream: asdict(counters) for stream, counters in self.counters.items()},
         }
 
     def has_addresses(self, listen: str, upstream: str) -> bool:

@@ -20,6 +20,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.executables import executable_command
 from rashomon.harness.clusters.executables.call_filter import INSIDE
 from rashomon.harness.files import python_path
+from rashomon.harness.systems.place import Environment
 
 _SERVER = "rashomon.harness.call_server.server"
 _OLDEST_KERNEL = (5, 9)  # reports when the last process under a seccomp filter has ended
@@ -163,7 +164,7 @@ def temporary_call_server(**options: bool) -> Iterator[CallConnection]:
     """Run a call server that belongs to no cluster, to test whether this machine allows it."""
     with ExitStack() as stack:
 
-        def spawn(command: Sequence[str], variables: Mapping[str, str], descriptor: int) -> subprocess.Popen[bytes]:
+        def spawn(command: Sequence[str], variables: Environment, descriptor: int) -> subprocess.Popen[bytes]:
             environment = {**os.environ, **variables}
             server = subprocess.Popen(command, env=environment, pass_fds=[descriptor], start_new_session=True)
             stack.enter_context(server)

@@ -26,7 +26,7 @@ from rashomon.harness.clusters.process_ids import is_group_alive, is_stopped
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.files import read_end
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.place import HOST, ProgramEnded
+from rashomon.harness.systems.place import HOST, Environment, ProgramEnded
 from rashomon.harness.systems.system import System
 from rashomon.secrets.redact import redact
 
@@ -149,7 +149,7 @@ class Children:
         self,
         name: str,
         command: Sequence[str],
-        environment: Mapping[str, str],
+        environment: Environment,
         *,
         files: Sequence[int] = (),
         is_supervised: bool = False,

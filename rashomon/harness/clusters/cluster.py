@@ -47,7 +47,7 @@ from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.faults.real_disks import RealDisks
 from rashomon.faults.restarts import Shutdown, signal_number
 from rashomon.faults.services import ServiceMap
-from rashomon.faults.targets import AUXILIARY, reported_members
+from rashomon.faults.targets import AUXILIARY, Status, reported_members
 from rashomon.harness.clusters import failed_starts, health
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.membership import ClusterMembership
@@ -405,7 +405,7 @@ class RealCluster:
 
     # Replicas
 
-    def status(self, replica: str) -> dict[str, Any] | None:
+    def status(self, replica: str) -> Status | None:
         status = self._replicas.status(replica)
         return {AUXILIARY: True} if status is not None and replica in self._replicas.outsiders else status
 

@@ -16,7 +16,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -24,6 +24,7 @@ from rashomon.harness.clusters.process_ids import identify
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.rescued_logs import rescue_logs
 from rashomon.harness.files import python_path
+from rashomon.harness.systems.place import Environment
 from rashomon.secrets.redact import journal_of_secrets, learn_from_journal
 
 _START_SECONDS = 0.5
@@ -38,7 +39,7 @@ class Guard:
     """A process whose standard input closes when this process exits."""
 
     def __init__(
-        self, command: Sequence[str], environment: Mapping[str, str] | None = None, gets_secrets: bool = False
+        self, command: Sequence[str], environment: Environment | None = None, gets_secrets: bool = False
     ) -> None:
         """If the process `gets_secrets`, its last argument is the descriptor of a `journal_of_secrets`."""
         self._resources = ExitStack()

@@ -13,8 +13,9 @@ from rashomon.faults import timing
 from rashomon.faults.cluster import ClockReading, ClusterError, DiskState, ReplicaState, WipeResult
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.restarts import Shutdown
-from rashomon.faults.targets import AUXILIARY
+from rashomon.faults.targets import AUXILIARY, Status
 from rashomon.faults.timing import POLL_SECONDS, wait_until
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.systems.death import Death, describe_death, last_lines
@@ -92,7 +93,7 @@ class ReplicaSet:
         """The replicas that a fault allows to exit."""
         self._unreported_deaths: list[Death] = []
         self._skewed: set[str] = set()
-        self._last_statuses: dict[str, dict[str, Any] | None] = {}
+        self._last_statuses: dict[str, Status | None] = {}
         self._changing: set[str] = set()
         """The replicas whose exit is ignored. See `ignoring_exit`."""
         self._changed_options: dict[str, dict[str, Any]] = {}
@@ -154,8 +155,8 @@ class ReplicaSet:
     def state(self, replica: str) -> ReplicaState:
         return self.host.state(replica)
 
-    def status(self, replica: str) -> dict[str, Any] | None:
-        status: dict[str, Any] | None
+    def status(self, replica: str) -> Status | None:
+        status: Status | None
         options = self._options_at_start.get(replica, {})
         client = self.system.client_interface
         if self.host.is_preparing(replica):  # the client of an embedded database would respond anyway
@@ -182,7 +183,7 @@ class ReplicaSet:
             self._restart_doubts.pop(replica, None)
         return status
 
-    def last_status(self, replica: str) -> dict[str, Any] | None:
+    def last_status(self, replica: str) -> Status | None:
         """Return the cached result of the last `status` call for this replica. A run calls `status` twice a second. The
         cached result is dropped when the replica is killed.
         """
@@ -215,7 +216,7 @@ class ReplicaSet:
         self.kill(replica)
         return Shutdown(seconds, self.host.exit_code(replica), was_killed=not in_time)
 
-    def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
+    def change_options(self, replica: str, changes: OptionsByName) -> None:
         self._changed_options[replica] = {**self._changed_options.get(replica, {}), **changes}
         self._old_commands[replica] = self._commands_at_stop.get(replica)
 
@@ -226,7 +227,7 @@ class ReplicaSet:
         self.promoted = ""
         self.outsiders = self.fenced = frozenset()
 
-    def runs_with(self, replica: str, options: Mapping[str, Any]) -> bool:
+    def runs_with(self, replica: str, options: OptionsByName) -> bool:
         wanted = self.system.with_options(options).environment(self.places[replica])
         measured = self.host.environment_of(replica)
         if any(measured.get(name) != wanted[name] for name in options):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import threading
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
@@ -16,7 +16,7 @@ from rashomon.harness.clusters.promotions import Promotions
 from rashomon.harness.clusters.replicas import ReplicaSet, ScriptStep
 from rashomon.harness.clusters.waiting import WaitNotices, run_steps
 from rashomon.harness.in_runner import install_advice, is_in_runner
-from rashomon.harness.systems.place import Place, Programs
+from rashomon.harness.systems.place import Environment, Place, Programs
 from rashomon.harness.systems.promotion_commands import OperatorCommand, can_promote, command_of
 
 _POLL_SECONDS = 0.02
@@ -118,7 +118,7 @@ class ClusterScripts:
         *,
         is_interruptible: bool,
         command: Sequence[str] = (),
-        variables: Mapping[str, str] | None = None,
+        variables: Environment | None = None,
         cancel: threading.Event | None = None,
     ) -> ScriptResult:
         place = self._replicas.places[replica]

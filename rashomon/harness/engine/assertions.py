@@ -17,6 +17,7 @@ from rashomon.harness.engine.pipelines import split_pipeline_failure, with_check
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.systems.assertion import Assertion, ServiceCommand
 from rashomon.harness.systems.death import last_output_of
+from rashomon.harness.systems.place import Environment
 from rashomon.harness.text import shorten
 from rashomon.harness.workloads.client_process import Task, Wait
 from rashomon.secrets.redact import redact
@@ -93,7 +94,7 @@ def fails_now(name: str, assertion: Assertion, scripts: ScriptRunner) -> bool:
 
 
 def run_command(
-    command: ServiceCommand, scripts: ScriptRunner, seconds: float, variables: Mapping[str, str]
+    command: ServiceCommand, scripts: ScriptRunner, seconds: float, variables: Environment
 ) -> tuple[str, str]:
     """Run a command that must succeed. Returns its standard output, and a phrase that says how it failed, if it did."""
     result = _execute(command.run, command.service, scripts, seconds, variables=variables)

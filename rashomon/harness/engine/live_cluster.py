@@ -17,7 +17,7 @@ from __future__ import annotations
 import random
 import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, NoReturn, Self
@@ -30,6 +30,7 @@ from rashomon.faults.schedule import PlannedInjection
 from rashomon.faults.scripts import scripts_of
 from rashomon.faults.targets import Status, candidates_of, names_role, targets_in, unknown_target_problem
 from rashomon.faults.timing import read_until, wait_until
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.clusters.capabilities import run_context
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.leaders import current_leader, isolated_replicas
@@ -252,7 +253,7 @@ class LiveCluster:
                 "or start a new cluster if a majority has lost its data"
             ) from error
 
-    def _prepare(self, name: str, options: Mapping[str, Any]) -> tuple[Fault, dict[str, Any]]:
+    def _prepare(self, name: str, options: OptionsByName) -> tuple[Fault, dict[str, Any]]:
         """Validate a request for a fault, and wait until its targets exist."""
         try:
             completed = with_implied_options(name, options)

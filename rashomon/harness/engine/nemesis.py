@@ -126,7 +126,7 @@ class Nemesis(InjectionListener):
             return f"the faults {self._spec.name!r} have no schedule: set `every_seconds` or `at_seconds`"
         return None
 
-    def start(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = (), position_seconds: float = 0.0) -> None:
+    def start(self, triggered: Sequence[WatchTrigger] = (), position_seconds: float = 0.0) -> None:
         """Start the fault schedule at a position. Raises `UnknownName` for a fault that `check` would have rejected.
 
         Each function in `triggered` creates a task that waits for trigger events on real replicas and calls
@@ -308,3 +308,7 @@ class Nemesis(InjectionListener):
     def _describe(self, planned: PlannedInjection, text: str) -> None:
         with self._lock:
             self._descriptions[planned.number] = text
+
+
+WatchTrigger = Callable[[Nemesis], Task[None]]
+"""Creates the task that watches for a trigger, and injects its faults through the nemesis."""

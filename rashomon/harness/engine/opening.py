@@ -11,14 +11,14 @@ from collections.abc import Callable, Sequence
 from rashomon.harness.checkers.run.error_counts import count_errors
 from rashomon.harness.engine.ballast import Ballast
 from rashomon.harness.engine.clients import Clients
-from rashomon.harness.engine.nemesis import Nemesis
+from rashomon.harness.engine.nemesis import Nemesis, WatchTrigger
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.runtime import Tick
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.spec.nemesis import FIRST_FAULT_SECONDS
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.workloads.client_process import OperationKind, Task
+from rashomon.harness.workloads.client_process import OperationKind
 
 _MAX_HEALING_SECONDS = 60.0
 _OPERATIONS_BEFORE_FAULTS = 100  # at a low rate, a fault would otherwise find no key that is never written again
@@ -73,7 +73,7 @@ class Opening:
                 spec, clients, environment.history, free_bytes, lambda left: tick(left) and not is_work_done()
             )
 
-    def start(self, triggered: Sequence[Callable[[Nemesis], Task[None]]]) -> dict[str, float]:
+    def start(self, triggered: Sequence[WatchTrigger]) -> dict[str, float]:
         """Start the clients and the faults. Return the duration of the formation, if the faults had to wait for it."""
         seconds: dict[str, float] = {}
         if self._ballast and not self._spec.nemesis.point_streams:
@@ -124,7 +124,7 @@ class Opening:
         errors = count_errors(self._history.recent())
         return not (self._must_end() or any(is_permanent(error.typical) for error in errors))
 
-    def _pass_first_fault(self, triggered: Sequence[Callable[[Nemesis], Task[None]]]) -> None:
+    def _pass_first_fault(self, triggered: Sequence[WatchTrigger]) -> None:
         nemesis = self._nemesis
         first = nemesis.plan[0]
         nemesis.start(triggered)

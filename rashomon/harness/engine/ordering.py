@@ -20,13 +20,14 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import takewhile
 from typing import Any
 
 from rashomon.faults.cluster import Cluster
 from rashomon.faults.targets import replace_targets
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.engine.monitor import leaders_among
 from rashomon.harness.spec.run import RunSpec, ScenarioStep
 from rashomon.harness.workloads.client_process import Task, Wait
@@ -109,7 +110,7 @@ class StepOrder:
         with self._lock:
             return self._replicas.get(name, name)
 
-    def with_target(self, options: Mapping[str, Any]) -> dict[str, Any]:
+    def with_target(self, options: OptionsByName) -> dict[str, Any]:
         """Return a copy of a fault's options in which the scenario's names are translated to the real replicas."""
         return replace_targets(options, self.replica_of)
 

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, nullcontext
 from functools import partial
 from typing import ClassVar, Protocol, cast
@@ -34,7 +34,7 @@ from rashomon.harness.engine.cut_off_reads import CutOffReads, aims_reads
 from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.maintenance import Maintenance
 from rashomon.harness.engine.monitor import LinkPings, role_of
-from rashomon.harness.engine.nemesis import Nemesis
+from rashomon.harness.engine.nemesis import Nemesis, WatchTrigger
 from rashomon.harness.engine.opening import Opening, has_default_schedule
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
 from rashomon.harness.engine.recent_writes import DirectCluster, RecentWrites
@@ -52,7 +52,7 @@ from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.system import WEAK_MODELS
-from rashomon.harness.workloads.client_process import OperationKind, Task
+from rashomon.harness.workloads.client_process import OperationKind
 from rashomon.harness.workloads.workload import Workload
 
 _log = logging.getLogger(__name__)
@@ -213,7 +213,7 @@ class Phases:
     def _adapt_fault_context(self, context: RunContext) -> RunContext:
         return context
 
-    def run(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
+    def run(self, triggered: Sequence[WatchTrigger] = ()) -> None:
         """Run all phases. `triggered` is passed to `Nemesis.start`. Raises `RunFailed` if the history could not be
         written.
         """

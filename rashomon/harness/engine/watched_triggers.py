@@ -12,7 +12,7 @@ from __future__ import annotations
 import difflib
 import random
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import PurePath
 from typing import Any, Protocol, cast
@@ -20,13 +20,13 @@ from typing import Any, Protocol, cast
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, named_streams, subseed
 from rashomon.faults.services import targets_of
-from rashomon.faults.targets import names_role, targets_in
+from rashomon.faults.targets import Status, names_role, targets_in
 from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.engine.injector import Cause
 from rashomon.harness.engine.monitor import RunCluster
-from rashomon.harness.engine.nemesis import Nemesis
+from rashomon.harness.engine.nemesis import Nemesis, WatchTrigger
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec.run import FaultChoice, FaultStream, RunSpec
@@ -54,13 +54,11 @@ class WatchedCluster(RunCluster, Protocol):
     @property
     def host(self) -> Host: ...
 
-    def last_status(self, replica: str) -> dict[str, Any] | None:
+    def last_status(self, replica: str) -> Status | None:
         """Return the last known status of a replica, without sending a request."""
 
 
-def triggered_streams(
-    spec: RunSpec, cluster: WatchedCluster, history: History
-) -> list[Callable[[Nemesis], Task[None]]]:
+def triggered_streams(spec: RunSpec, cluster: WatchedCluster, history: History) -> list[WatchTrigger]:
     """Return a task for each fault stream of the run that is triggered by a log line or a file change."""
     return [
         _WatchingStream(name, stream, spec, cluster, history).run

@@ -114,7 +114,10 @@ class DaskExecutor(RemoteExecutor):
             raise BadInput(f"{address} has no workers: start some with `dask worker {address}`") from error
         if mismatched := [worker for worker, digest in digests.items() if digest != code_digest()]:
             self._client.close()
-            raise BadInput(_version_mismatch_message(mismatched[0]))
+            raise BadInput(
+                f"the Dask worker {mismatched[0]} has another version of Rashomon, or none: install the same one on all "
+                "machines"
+            )
         self._batches = self._client.get_executor(pure=False)
         self._token = uuid.uuid4().hex
         self._calls: queue.SimpleQueue[tuple[Call, Future[Any]] | None] = queue.SimpleQueue()
@@ -289,10 +292,6 @@ def _batch_error(error: BaseException) -> Exception:
     if type(error).__name__ == "KilledWorker":
         return RemoteCallFailed("every Dask worker that tried to execute this task died")
     return WorkersLost(f"a Dask worker cannot execute runs: {error}")
-
-
-def _version_mismatch_message(worker: str) -> str:
-    return f"the Dask worker {worker} has another version of Rashomon, or none: install the same one on all machines"
 
 
 @lru_cache(maxsize=1)

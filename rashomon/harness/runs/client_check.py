@@ -113,12 +113,12 @@ class CheckedClients:
     violations: list[CheckViolation] = field(default_factory=list)
 
 
+@dataclass
 class ClientCheck:
     """Checks clients without printing anything. A subclass can override `run_case` and the `show` methods."""
 
-    def __init__(self, results: Path, interrupt: threading.Event) -> None:
-        self.results = results
-        self.interrupt = interrupt
+    results: Path
+    interrupt: threading.Event
 
     def run_case(self, title: str, case: RunSpec) -> tuple[RunResult | RashomonError, Path]:
         """Execute the check's run. Return its result, or the error that ended it, and its directory."""

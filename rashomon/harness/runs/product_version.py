@@ -13,7 +13,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
@@ -25,6 +25,7 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.compose.system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.harness.systems.place import Environment
 from rashomon.harness.text import join_names, shorten
 
 PRODUCT = "product"
@@ -83,7 +84,7 @@ def propose_version_command(script: str, earlier_lines: Sequence[str] = ()) -> s
         return command if VERSION_NUMBER.search(_version_line(command, Path(directory), {"HOME": directory})) else ""
 
 
-def _version_line(command: str, directory: Path, variables: Mapping[str, str]) -> str:
+def _version_line(command: str, directory: Path, variables: Environment) -> str:
     """Run a command, and return its first line with a version number, or else its first line. Empty if it fails."""
     with suppress(OSError, subprocess.TimeoutExpired), TemporaryFile() as output:
         process = subprocess.Popen(

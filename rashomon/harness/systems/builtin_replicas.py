@@ -16,6 +16,8 @@ from typing import Any, ClassVar, Literal
 
 from rashomon.faults.cluster import ClockReading, ClusterError, Link, Ping, WipeResult
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.targets import Status
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.errors import root_cause_message
 from rashomon.harness.files import python_path
 from rashomon.harness.history.functions import DELETE
@@ -23,7 +25,7 @@ from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.systems.builtin_client import HttpClient
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.control_port import read_status, send_control_request
-from rashomon.harness.systems.place import PING_SECONDS, ClockOffset, Connect
+from rashomon.harness.systems.place import PING_SECONDS, ClockOffset, Connect, Environment
 from rashomon.harness.systems.system import Place, System, http_ping
 from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.machine import Machine
@@ -59,7 +61,7 @@ class BuiltinReplicas(System):
     most_stored_bytes = 512 * 1024**2
 
     def __init__(
-        self, protocol: str, options: Mapping[str, Any] | None = None, machine: str = "kv", bugs: Sequence[str] = ()
+        self, protocol: str, options: OptionsByName | None = None, machine: str = "kv", bugs: Sequence[str] = ()
     ) -> None:
         """Configure the replicas. `bugs` names the seeded bugs (`rashomon.node.bugs`) to enable on every replica.
 
@@ -109,12 +111,12 @@ class BuiltinReplicas(System):
         is_known = self.name in PROTOCOLS.paths or self.protocol.machines is not None
         return is_known and not self.unsupported_reason(KeyValue, [DELETE])
 
-    def isolation_level(self, options: Mapping[str, Any]) -> str:
+    def isolation_level(self, options: OptionsByName) -> str:
         level = ConsistencyLevel.parse(self.protocol.consistency)
         is_strict = level in (ConsistencyLevel.LINEARIZABLE, ConsistencyLevel.STRICTLY_SERIALIZABLE)
         return "strict-serializable" if is_strict else ""
 
-    def stale_seconds(self, options: Mapping[str, Any]) -> float:
+    def stale_seconds(self, options: OptionsByName) -> float:
         return self.protocol.stale_seconds(self.protocol.Options.model_validate(options))
 
     def command(self, place: Place) -> Sequence[str]:
@@ -129,7 +131,7 @@ class BuiltinReplicas(System):
             *(["--exit-with-stdin"] if place.ends_with_stdin else []),
         ]
 
-    def environment(self, place: Place) -> Mapping[str, str]:
+    def environment(self, place: Place) -> Environment:
         return {"RASHOMON_TOKEN": place.token, "PYTHONPATH": python_path()}
 
     def client(self) -> Client:
@@ -154,7 +156,7 @@ class BuiltinReplicas(System):
         except (OSError, HTTPException):
             return False
 
-    def status(self, place: Place) -> dict[str, Any] | None:
+    def status(self, place: Place) -> Status | None:
         """Return the replica's status (see `rashomon.node.protocol.Status`), or None if the replica does not respond."""
         return read_status(place)
 

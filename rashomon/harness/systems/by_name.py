@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from copy import copy
 from typing import Any
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.database_url import is_database_url
 from rashomon.harness.extensions import (
     PROGRAMS_EXTENSION,
@@ -20,7 +21,7 @@ from rashomon.node.protocols import PROTOCOLS
 
 
 def make_system(
-    name: str, options: Mapping[str, Any] | None = None, machine: str = "kv", bugs: Sequence[str] = ()
+    name: str, options: OptionsByName | None = None, machine: str = "kv", bugs: Sequence[str] = ()
 ) -> System:
     """Return the system called `name`: a built-in protocol, a `Protocol` or `System` given as `package.module:Class`,
     the path of a system description (a YAML file), a database URL, or `maelstrom`.

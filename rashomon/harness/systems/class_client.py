@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.systems.client_class import ClientClass
 from rashomon.harness.systems.client_interface import NON_OPERATION_METHODS, ClientInterface
 
@@ -28,5 +29,5 @@ class ClassClient(ClientInterface):
     def problem_of_call(self, function: str, arguments: int) -> str | None:
         return self._source.problem_of_call(function, arguments) if self._source else None
 
-    def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+    def start_arguments(self, options: OptionsByName) -> tuple[str, Mapping[str, Any]]:
         return str(self._directory / self.described_as), options

@@ -28,8 +28,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.checkers.text.client_advice import CLASS_ADVICE, ClientAdvice
 from rashomon.harness.systems.client import Client
+from rashomon.harness.systems.place import Environment
 from rashomon.harness.systems.setup_requests import set_up
 from rashomon.harness.systems.software import Software
 
@@ -78,22 +80,20 @@ class ClientInterface(ABC):
     needs_mild_latency = False
     """Whether a search begins with the `mild_latency` of its playbook."""
 
-    def workload_defaults(self, options: Mapping[str, Any]) -> Mapping[str, Any]:
+    def workload_defaults(self, options: OptionsByName) -> Mapping[str, Any]:
         """Return the defaults of workloads that follow from the system's options."""
         return {}
 
-    def checker_options(
-        self, options: Mapping[str, Any], workload: Mapping[str, Any]
-    ) -> Mapping[str, Mapping[str, Any]]:
+    def checker_options(self, options: OptionsByName, workload: Mapping[str, Any]) -> Mapping[str, Mapping[str, Any]]:
         """Return the defaults of checkers that follow from the options of the system and the workload."""
         return {}
 
-    def statements(self, options: Mapping[str, Any], transaction: Mapping[str, Any]) -> list[str]:
+    def statements(self, options: OptionsByName, transaction: Mapping[str, Any]) -> list[str]:
         """Return what the client has sent for an operation of a finding, if it can tell."""
         return []
 
     @property
-    def variables(self) -> Mapping[str, str]:
+    def variables(self) -> Environment:
         """Additional environment variables of the processes that run the client."""
         return {}
 
@@ -132,5 +132,5 @@ class ClientInterface(ABC):
         return None
 
     @abstractmethod
-    def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+    def start_arguments(self, options: OptionsByName) -> tuple[str, Mapping[str, Any]]:
         """Return the class that performs the operations, as `file.py:Class`, and its options for those of the system."""

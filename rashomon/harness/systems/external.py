@@ -31,7 +31,7 @@ from __future__ import annotations
 import json
 import re
 import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, ClassVar, Literal
@@ -39,7 +39,8 @@ from typing import Any, ClassVar, Literal
 from pydantic import BaseModel
 
 from rashomon.faults.cluster import CLIENT, ClusterError
-from rashomon.faults.targets import AUXILIARY, ROUTER
+from rashomon.faults.targets import AUXILIARY, ROUTER, Status
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
@@ -54,7 +55,7 @@ from rashomon.harness.systems.description import Description, files_without_here
 from rashomon.harness.systems.executables.templates import as_text
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.own_errors import hint_for_private_files
-from rashomon.harness.systems.place import PING_SECONDS, Place, ProgramEnded, Programs, RunClients
+from rashomon.harness.systems.place import PING_SECONDS, Environment, Place, ProgramEnded, Programs, RunClients
 from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
 from rashomon.harness.systems.routers import routers_of
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
@@ -158,14 +159,14 @@ class ExternalSystem(System):
             return problem
         return problem_of_kinds(description.kinds, case, self.path.name) if description.starts_replicas else None
 
-    def problem_of_upgrade(self, changes: Mapping[str, Any]) -> str | None:
+    def problem_of_upgrade(self, changes: OptionsByName) -> str | None:
         if not self.description.starts_replicas:
             return super().problem_of_upgrade(changes)
         return problem_of_changes(self.Options, changes, self.path.name) or problem_of_early_use(
             self.description, changes
         )
 
-    def missing_for_upgrade(self, changes: Mapping[str, Any]) -> str | None:
+    def missing_for_upgrade(self, changes: OptionsByName) -> str | None:
         upgraded = self.with_options(changes)
         if advice := upgraded.how_to_install:
             return advice.removeprefix("; ")
@@ -199,14 +200,14 @@ class ExternalSystem(System):
     def can_delete(self) -> bool:  # type: ignore[override]
         return DELETE in (self.methods or ()) and not self.client_kind.problem_of_call(DELETE, 1)
 
-    def isolation_level(self, options: Mapping[str, Any]) -> str:
+    def isolation_level(self, options: OptionsByName) -> str:
         return level_of_setting(str(options.get("isolation", "")), self.description.levels).level
 
-    def stale_seconds(self, options: Mapping[str, Any]) -> float:
+    def stale_seconds(self, options: OptionsByName) -> float:
         can_be_compared = self.description.converges and not self.client_kind.chooses_server
         return self.description.cache_seconds if can_be_compared else float("inf")
 
-    def isolation_level_reason(self, options: Mapping[str, Any]) -> str:
+    def isolation_level_reason(self, options: OptionsByName) -> str:
         return level_of_setting(str(options.get("isolation", "")), self.description.levels).reason
 
     @property
@@ -262,16 +263,16 @@ class ExternalSystem(System):
         return self.description.addresses
 
     @property
-    def client_options(self) -> Mapping[str, Any]:
+    def client_options(self) -> OptionsByName:
         """Options for the client class that must stay out of command lines and files, such as a password."""
         return self.client_kind.secret_options(lambda: self._service_variables)
 
     @property
-    def _service_variables(self) -> Mapping[str, str]:
+    def _service_variables(self) -> Environment:
         return {}
 
     @property
-    def client_variables(self) -> Mapping[str, str]:
+    def client_variables(self) -> Environment:
         """Additional environment variables of the processes that run the client class."""
         return {}
 
@@ -286,7 +287,7 @@ class ExternalSystem(System):
     def command(self, place: Place) -> Sequence[str]:
         return ["sh", "-euc", next(iter(self._kind_of(place.replica).programs.values()))]
 
-    def environment(self, place: Place) -> Mapping[str, str]:
+    def environment(self, place: Place) -> Environment:
         replicas = sorted([place.replica, *place.peers], key=lambda name: int(name[1:]))
         return {
             "START": str(place.start),
@@ -462,10 +463,10 @@ class ExternalSystem(System):
         finally:
             client.close()
 
-    def status(self, place: Place) -> dict[str, Any] | None:
+    def status(self, place: Place) -> Status | None:
         return self._request_status(place, PING_SECONDS)
 
-    def _request_status(self, place: Place, timeout_seconds: float) -> dict[str, Any] | None:
+    def _request_status(self, place: Place, timeout_seconds: float) -> Status | None:
         if self.status_socket_path is None:
             return None
         may_be_leader = self.leader_role is not None and self.is_backend(place.replica)

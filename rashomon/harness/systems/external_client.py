@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.files import short_socket_path
 from rashomon.harness.history.events import NEW_RESPONSE, RESPONSE, SERVER_ROLE
 from rashomon.harness.history.new_responses import OutcomeOfDelete, PresumedOutcome
@@ -103,9 +104,7 @@ def _workloads_of(operation: Operation) -> Sequence[type[Workload]]:
 class ExternalClient(Client):
     """A proxy for one instance of the user's client class, which runs in a separate process (`executables/clients.py`)."""
 
-    def __init__(
-        self, path: Path, key_prefix: str = "", options: Mapping[str, Any] | None = None, run: str = ""
-    ) -> None:
+    def __init__(self, path: Path, key_prefix: str = "", options: OptionsByName | None = None, run: str = "") -> None:
         """`options` are added to the options of the client class. Unlike those, they appear in no command line."""
         self._format = OperationFormat(key_prefix, run)
         self._options = {**(options or {})}

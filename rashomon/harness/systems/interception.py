@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from enum import Flag, auto
-from typing import Any
 
 from rashomon.faults.services import ServiceMap
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec.run import RunSpec
 
@@ -68,7 +68,7 @@ def watched_for_points(spec: RunSpec, services: ServiceMap) -> Sequence[str]:
     return everything if choices else ()
 
 
-def interception_for(fault: str, options: Mapping[str, Any]) -> Interception:
+def interception_for(fault: str, options: OptionsByName) -> Interception:
     """Return the interception that a fault needs in its targets."""
     traits, need = fault_traits(fault), Interception(0)
     for flag, is_needed in (

@@ -15,6 +15,9 @@ HOST = "127.0.0.1"
 PING_SECONDS = 1.0
 """The timeout for health checks and status requests that the harness sends to a replica."""
 
+Environment = Mapping[str, str]
+"""The values of environment variables by name."""
+
 Connect = Callable[[tuple[str, int], float], socket.socket]
 """A function that opens a TCP connection, like `socket.create_connection`. It takes `(host, port)` and a timeout in
 seconds, and raises `OSError` on failure.
@@ -72,7 +75,7 @@ class Programs:
 
     commands: Mapping[str, Sequence[str]]
     """The command line of each program, by name. The replica is down as soon as any of its programs exits."""
-    environment: Mapping[str, str]
+    environment: Environment
     folder: Path
     """The working directory of the programs."""
     user: str = ""

@@ -8,10 +8,10 @@ import shutil
 from collections.abc import Mapping
 from pathlib import Path
 from string import Template
-from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.systems.description import PROGRAM_SUFFIXES, Description
 from rashomon.harness.systems.replica_kinds import ReplicaKind
 from rashomon.node.registry import unknown_name
@@ -23,7 +23,7 @@ _DEFINITION = re.compile(r"\(\)\s*\{|\b(function|alias) ")
 _WORD = re.compile(r"[\w./${}+-]+")
 
 
-def problem_of_changes(options: type[BaseModel], changes: Mapping[str, Any], system: str) -> str | None:
+def problem_of_changes(options: type[BaseModel], changes: OptionsByName, system: str) -> str | None:
     """Return why `changes` are not valid new values of the system's options, or None."""
     known = list(options.model_fields)
     if not known:
@@ -46,7 +46,7 @@ def uses_option(script: str, name: str) -> bool:
     return bool(re.search(rf"\$\{{?{re.escape(name)}\b", script))
 
 
-def problem_of_early_use(description: Description, changes: Mapping[str, Any]) -> str | None:
+def problem_of_early_use(description: Description, changes: OptionsByName) -> str | None:
     """Return why an option cannot change if only scripts use it that a restart does not repeat, or None."""
     kinds = [ReplicaKind(run=description.run, prepare=description.prepare), *description.kinds.values()]
     repeated = [description.after_each_start, *(script for kind in kinds for script in kind.programs.values())]

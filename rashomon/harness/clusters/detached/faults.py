@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.clusters.detached.commands import Say, select_cluster
 from rashomon.harness.clusters.detached.controller_client import FaultSummary, NotDelivered, send_request
 from rashomon.harness.clusters.detached.kinds import DetachedKind
@@ -19,7 +20,7 @@ _DELIVERY_SECONDS = 90.0
 """How long to retry while a controller is starting or exiting."""
 
 
-def inject(kind: str | None, name: str, options: Mapping[str, Any], say: Say) -> FaultSummary:
+def inject(kind: str | None, name: str, options: OptionsByName, say: Say) -> FaultSummary:
     """Inject a fault into the cluster of this kind, or of any kind if `kind` is None."""
     import_path = [str(Path(path).absolute()) for path in sys.path]
     return _send(kind, {"inject": name, "options": options, "import_path": import_path}, say)[0]

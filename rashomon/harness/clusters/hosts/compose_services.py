@@ -43,6 +43,7 @@ from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
 from rashomon.harness.systems.compose.file import ComposeFile, Instance
 from rashomon.harness.systems.compose.system import IMAGE, ComposeSystem
 from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.place import Environment
 from rashomon.harness.systems.system import Place, Programs, System
 from rashomon.secrets.redact import redact
 
@@ -355,7 +356,7 @@ class Services(Host):
         container = self.container(replica)
         return [redact(" ".join([container.image, *(word for word in container.command if word != launcher.PATH)]))]
 
-    def environment_of(self, replica: str) -> Mapping[str, str]:
+    def environment_of(self, replica: str) -> Environment:
         """Return the options from which a running container was defined, and its image."""
         return (
             {} if self.state(replica) == "down" else {IMAGE: self.container(replica).image, **self._variables[replica]}
@@ -367,7 +368,7 @@ class Services(Host):
     def resume(self, replica: str) -> None:
         self._open_engine.call("unpause", self.container(replica))
 
-    def execute(self, place: Place, command: Sequence[str], variables: Mapping[str, str], seconds: float) -> str:
+    def execute(self, place: Place, command: Sequence[str], variables: Environment, seconds: float) -> str:
         try:
             self._open_engine.execute(self.container(place.replica), *command, environment=dict(variables))
         except ClusterError as error:

@@ -15,6 +15,7 @@ import tarfile
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 from typing import IO, Any, Protocol, runtime_checkable
@@ -34,10 +35,10 @@ from rashomon.harness.clusters.hosts.docker.layout import (
     with_ports,
 )
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
-from rashomon.harness.clusters.hosts.standing_service import StandingService
 from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
 from rashomon.harness.errors import NOTICES
+from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.control_port import read_status
 from rashomon.harness.systems.system import Place, System
 from rashomon.harness.systems.user_modules import user_modules
@@ -364,3 +365,35 @@ def lock_containers() -> IO[str]:
     if lock is None:
         raise ClusterError("another rashomon command is using the docker cluster: wait for it, or use --cluster local")
     return lock
+
+
+@dataclass(frozen=True)
+class StandingService:
+    """The service that containers provide between runs, as a replica reported it before a run.
+
+    A run replaces the protocol on the replicas that it uses, perhaps with one that has a seeded bug, and leaves the other
+    replicas without a majority. The service is therefore started again on all replicas afterwards.
+    """
+
+    replica: str
+    run: str
+    protocol: str
+    machine: str
+
+    @classmethod
+    def of(cls, place: Place) -> StandingService | None:
+        """Ask a replica for its configuration. Returns None if it does not respond, or runs no protocol."""
+        status = BuiltinReplicas("multi-paxos").status(place)  # the request is the same for every protocol
+        if not status or not status.get("run"):
+            return None
+        return cls(place.replica, status["run"], status["protocol"], status["machine"])
+
+    def restore(self, places: Sequence[Place]) -> None:
+        """Start the service again with empty replicas, unless no run has replaced it. Raises `ClusterError`."""
+        system = BuiltinReplicas(self.protocol, machine=self.machine)
+        for place in places:
+            if not wait_until(partial(system.is_ready, place), READY_SECONDS):
+                raise ClusterError(f"{place.replica} does not respond", replica=place.replica)
+        if not any(self.of(place) == self for place in places if place.replica == self.replica):
+            # With a new name, erased replicas reject the messages of replicas that have not been erased yet.
+            system.begin_run(places, f"by-hand-{secrets.token_hex(4)}", 0, READY_SECONDS)

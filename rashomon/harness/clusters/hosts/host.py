@@ -34,7 +34,7 @@ from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.faults.services import NO_SERVICES, ServiceMap
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.systems.own_errors import OwnError
-from rashomon.harness.systems.place import Programs
+from rashomon.harness.systems.place import Environment, Programs
 from rashomon.harness.systems.system import Place, System
 
 if TYPE_CHECKING:  # the import fails on Windows, where simulated runs must still work
@@ -129,7 +129,7 @@ class Host(ABC):
         """Return the command lines of the replica's running programs. Empty if the host cannot determine them."""
         return []
 
-    def environment_of(self, replica: str) -> Mapping[str, str]:
+    def environment_of(self, replica: str) -> Environment:
         """Return the environment with which a running replica was started. Empty if the host cannot determine it."""
         return {}
 
@@ -141,7 +141,7 @@ class Host(ABC):
         """Resume a replica that is paused."""
         raise ClusterError(f"this cluster cannot resume {replica}")
 
-    def execute(self, place: Place, command: Sequence[str], variables: Mapping[str, str], seconds: float) -> str:
+    def execute(self, place: Place, command: Sequence[str], variables: Environment, seconds: float) -> str:
         """Run a command in the environment of a running replica. Returns an error message, or an empty string on success."""
         raise ClusterError(f"this cluster cannot run commands in the environment of {place.replica}")
 

@@ -27,6 +27,7 @@ from rashomon.harness.files import size_of_files
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.interception import Interception
 from rashomon.harness.systems.own_errors import PRIVATE_FILE_ERRORS
+from rashomon.harness.systems.place import Environment
 from rashomon.harness.systems.system import Place, Programs, System
 from rashomon.secrets.redact import copy_redacted, redact
 
@@ -117,7 +118,7 @@ class Processes(Host):
             self._disks.server = self._server if system.expects_disk_faults else None
 
     def _spawn_call_server(
-        self, command: Sequence[str], variables: Mapping[str, str], descriptor: int
+        self, command: Sequence[str], variables: Environment, descriptor: int
     ) -> subprocess.Popen[bytes]:
         return self._children.spawn(_CALL_SERVER, command, variables, files=[descriptor])
 
@@ -157,7 +158,7 @@ class Processes(Host):
         child = self._running(replica)
         return [redact(line) for line in replica_processes.command_lines(child.pid)] if child and self._enter else []
 
-    def environment_of(self, replica: str) -> Mapping[str, str]:
+    def environment_of(self, replica: str) -> Environment:
         child = self._running(replica)
         return replica_processes.environment_of(child.pid) if child else {}
 
@@ -170,7 +171,7 @@ class Processes(Host):
     def resume(self, replica: str) -> None:
         self._children.resume(replica)
 
-    def execute(self, place: Place, command: Sequence[str], variables: Mapping[str, str], seconds: float) -> str:
+    def execute(self, place: Place, command: Sequence[str], variables: Environment, seconds: float) -> str:
         programs = Programs({_ASSEMBLE: command}, variables, self._children.directory, temporary=place.temporary)
         process = self._spawn(_ASSEMBLE, place.replica, programs)
         with contextlib.suppress(subprocess.TimeoutExpired):

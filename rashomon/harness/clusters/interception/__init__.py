@@ -9,7 +9,6 @@ files are those of local processes.
     project.py       changes the Compose definitions of the service and its holder
     services.py      the harness's side: one connection for each intercepted service
     interceptor.py   the program in the holder
-    volumes.py       the interceptor's access to the service's volumes
     launcher.py      the service's new entrypoint, which waits for the interceptor
 
 Design decisions:

@@ -16,7 +16,7 @@ import socket
 import struct
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
@@ -30,9 +30,11 @@ from rashomon.harness.clusters.call_connection import NEW_LISTENER, CallConnecti
 from rashomon.harness.clusters.disks.damage import damage_one_of
 from rashomon.harness.clusters.disks.survey import FileSurvey, Loss, ValueSearch, split_by_time
 from rashomon.harness.clusters.interception import launcher
-from rashomon.harness.clusters.interception.volumes import MountedVolume, mount_points
 from rashomon.harness.clusters.power import ReplicaLog
 from rashomon.harness.clusters.replica_processes import environment_of, mount_namespace
+from rashomon.harness.clusters.tracing.calls import parse_path
+from rashomon.harness.file_content import regular_files
+from rashomon.harness.systems.place import Environment
 
 SOCKET = "{}.calls"
 """Given the name of a service, the name of its interceptor's socket."""
@@ -178,9 +180,7 @@ def _signal_service(number: int) -> list[int]:
     return pids
 
 
-def _spawn_call_server(
-    command: Sequence[str], variables: Mapping[str, str], descriptor: int
-) -> subprocess.Popen[bytes]:
+def _spawn_call_server(command: Sequence[str], variables: Environment, descriptor: int) -> subprocess.Popen[bytes]:
     return subprocess.Popen(command, env=variables, pass_fds=[descriptor])
 
 
@@ -191,3 +191,39 @@ def main() -> None:
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)
         os.execv(holder_command[0], holder_command)
     Interceptor(**json.loads(arguments)).serve()
+
+
+def mount_points(pid: int, volumes: Collection[str]) -> dict[str, bool]:
+    """Return the mount points of a process, and whether one of the named volumes is mounted at each.
+
+    A volume is recognized by its directory in Docker's storage. A volume that only stands for a directory of the user, as
+    with `driver_opts`, is therefore never included.
+    """
+    lines = map(bytes.split, Path(f"/proc/{pid}/mountinfo").read_bytes().splitlines())  # see proc(5)
+    return {
+        parse_path(point): any(f"/{volume}/_data/" in f"{parse_path(root)}/" for volume in volumes)
+        for _, _, _, root, point, *_ in lines
+    }
+
+
+class MountedVolume:
+    """An open volume. The descriptor keeps the volume accessible after the service's container has stopped."""
+
+    def __init__(self, pid: int, mount_point: str, all_mount_points: Collection[str]) -> None:
+        self._mount_point = Path(mount_point)
+        self._descriptor = os.open(f"/proc/{pid}/root{mount_point}", os.O_RDONLY | os.O_DIRECTORY)
+        self._directory = Path(f"/proc/self/fd/{self._descriptor}")
+        self._nested = {
+            self._directory / path.relative_to(mount_point)
+            for path in map(Path, all_mount_points)
+            if self._mount_point in path.parents
+        }
+        """The mount points inside the volume. Their files may be the user's own."""
+
+    def files(self) -> Mapping[Path, Path]:
+        """Return the path of each regular file, by its name in reports, which is its path from the container's root."""
+        name = self._mount_point.relative_to("/")
+        return {name / path.relative_to(self._directory): path for path in regular_files(self._directory, self._nested)}
+
+    def close(self) -> None:
+        os.close(self._descriptor)

@@ -8,6 +8,7 @@ from pathlib import Path
 from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, NetworkError, Ping
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.networks.network import ClusterNetwork
+from rashomon.harness.systems.place import Environment
 from rashomon.harness.systems.system import Place, System
 
 _NO_LINKS = "clients reach this system through a Unix socket or a file, which faults cannot affect"
@@ -26,7 +27,7 @@ class DirectAccess(ClusterNetwork):
     def place(self, replica: str, peers: Mapping[str, str]) -> Place:
         return Place(replica, replica, 0, 0, peers=peers)
 
-    def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
+    def run_clients(self, member: str, command: Sequence[str], variables: Environment) -> Path:
         in_directory = ["sh", "-c", 'cd "$0" && exec "$@"', str(self._children.directory)]
         self._children.spawn(member, [*in_directory, *command], variables)
         return self._children.wait_for_socket(member)

@@ -44,7 +44,7 @@ from rashomon.harness.clusters.private_views.views import PrivateViews
 from rashomon.harness.clusters.recording import FinishRecording
 from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.place import Connect, ProgramEnded
+from rashomon.harness.systems.place import Connect, Environment, ProgramEnded
 from rashomon.harness.systems.system import HARNESS, Place, Programs, System
 
 NETWORK, FORWARDER = "network", "forwarder"
@@ -175,7 +175,7 @@ class Namespaces(ClusterNetwork):
             wire.pid, self._namespaces[member], programs, hosts=hosts, view=view, shared_view=self._shared_view
         )
 
-    def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
+    def run_clients(self, member: str, command: Sequence[str], variables: Environment) -> Path:
         programs = Programs({"clients": command}, variables, self._children.directory)
         self._children.spawn(member, self.enter(member, programs), variables, is_supervised=True)
         return self._children.wait_for_socket(member)

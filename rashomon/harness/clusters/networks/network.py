@@ -37,7 +37,7 @@ from rashomon.harness.clusters.networks.exchange_watch import ExchangeWatch
 from rashomon.harness.clusters.networks.outside import OutsideUse, describe_blocked
 from rashomon.harness.clusters.recording import FinishRecording, record_in_replicas
 from rashomon.harness.errors import root_cause_message
-from rashomon.harness.systems.place import Connect
+from rashomon.harness.systems.place import Connect, Environment
 from rashomon.harness.systems.system import Place, System
 
 
@@ -105,7 +105,7 @@ class ClusterNetwork(ABC):
         """Return a function that opens connections to replicas from `member`, which is `client` or `harness`."""
         return socket.create_connection
 
-    def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
+    def run_clients(self, member: str, command: Sequence[str], variables: Environment) -> Path:
         """Start a program in the network of `client` or `harness`, and wait for it to listen on the Unix socket
         `<member>.sock`.
 

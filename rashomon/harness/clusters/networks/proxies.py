@@ -28,7 +28,7 @@ from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.harness.systems.place import HOST
+from rashomon.harness.systems.place import HOST, Environment
 from rashomon.harness.systems.system import HARNESS, Place, System
 
 PROXY = "proxy"
@@ -190,7 +190,7 @@ class ProxiesToRunning(Proxies):
     def place(self, replica: str, peers: Mapping[str, str]) -> Place:
         return Place(replica, replica, 0, 0, peers=peers)
 
-    def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
+    def run_clients(self, member: str, command: Sequence[str], variables: Environment) -> Path:
         """Start a client process. The process for `harness` reaches the replicas directly, and the process for `client`
         uses the proxies.
         """

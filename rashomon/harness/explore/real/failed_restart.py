@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.diagnosis.fault_kinds import RESTART
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
 from rashomon.harness.systems.system import System
 
 
-def why_no_restart(system: System, fault: str, options: Mapping[str, Any]) -> str | None:
+def why_no_restart(system: System, fault: str, options: OptionsByName) -> str | None:
     """Return the description's `failed_restart` as a sentence, if this fault would cause it."""
     if not isinstance(system, StartLinesSystem) or (failure := system.description.failed_restart) is None:
         return None

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.randomness import rng_for
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.diagnosis.acceptance.entries import TAKEOVER
 from rashomon.harness.diagnosis.fault_kinds import PROMOTION, USUAL_KINDS, kinds_of_faults
 from rashomon.harness.engine.idle_time import SETTLING_SECONDS
@@ -457,7 +458,7 @@ class Plan:
             return SETTLING_SECONDS
         return self.quiet_seconds
 
-    def _lasting(self, fault: str, options: Mapping[str, Any], seconds: float) -> float:
+    def _lasting(self, fault: str, options: OptionsByName, seconds: float) -> float:
         return lasting_for_failover(fault, options, seconds, self.learned.failover_seconds)
 
     def _lengthened(self, faults: Faults) -> Faults:

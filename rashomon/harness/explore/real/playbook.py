@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 import yaml
 
 from rashomon.faults.partial_writes import FileState
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.request_steps import name_of
 
@@ -54,7 +55,7 @@ class Reaction(NamedTuple):
 
     words: str
     fault: str
-    options: Mapping[str, Any]
+    options: OptionsByName
     keeps_faults: bool
     """Whether to keep the faults of the run in which the trigger event was seen. Many events occur only after such faults."""
     is_alone: bool = False
@@ -65,7 +66,7 @@ class PointRun(NamedTuple):
     """A run whose fault is triggered at crash points."""
 
     fault: str
-    options: Mapping[str, Any]
+    options: OptionsByName
     turns: Sequence[int]
     """The positions of such runs in each round."""
     is_alone: bool = False

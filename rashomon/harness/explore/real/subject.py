@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.fault import RunContext
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.campaign.consistency import workload_for_promise
 from rashomon.harness.campaign.defaults import distinct_workloads, functions_of, own_key_options
 from rashomon.harness.campaign.ignored_settings import ignored_in_faults
@@ -168,7 +169,7 @@ class Subject:
         except BadInput:
             return None
 
-    def new_choice(self, workload: str, options: Mapping[str, Any], seed: int) -> RunChoice:
+    def new_choice(self, workload: str, options: OptionsByName, seed: int) -> RunChoice:
         """Return a run without faults that leaves as much as possible to the campaign."""
         return RunChoice(
             system=self.short_name,
@@ -267,7 +268,7 @@ class Subject:
         return True
 
     @property
-    def search_options(self) -> Mapping[str, Any]:
+    def search_options(self) -> OptionsByName:
         """The defaults of the system's options in a search, such as a low threshold for snapshots."""
         return {} if self.cases[0].cluster_kind.is_simulated else self.system.search_options
 
@@ -279,20 +280,20 @@ class Subject:
         system = sized.system.model_copy(update={"options": options})
         return self.cases[0].model_copy(update={"system": system, "replicas": sized.replicas, "parts": sized.parts})
 
-    def added_options(self, workload: str, stated: Mapping[str, Any]) -> dict[str, Any]:
+    def added_options(self, workload: str, stated: OptionsByName) -> dict[str, Any]:
         """Return the options with which a workload also deletes keys, or at least leaves some writes alone."""
         if (case := self._case_with(workloads=named(workload, stated))) is None:
             return {}  # the runs are rejected for the same reason
         return own_key_options(case)
 
-    def with_flow(self, options: Mapping[str, Any], seed: int, faults: Sequence[FaultItem] = ()) -> RunChoice:
+    def with_flow(self, options: OptionsByName, seed: int, faults: Sequence[FaultItem] = ()) -> RunChoice:
         """Return a run of the workload `flows` with these options."""
         return self.new_choice(FLOWS, options, seed).with_faults("at each step", faults)
 
-    def is_recording(self, flow_options: Mapping[str, Any]) -> bool:
+    def is_recording(self, flow_options: OptionsByName) -> bool:
         return self.system.http is not None and flow_options["flow"] not in self.system.http.flows
 
-    def step_faults(self, flow_options: Mapping[str, Any]) -> list[FaultItem]:
+    def step_faults(self, flow_options: OptionsByName) -> list[FaultItem]:
         """Return the faults for the steps of a flow that both the campaign and the system allow."""
         if self.explore.triggers == {}:
             return []
@@ -348,7 +349,7 @@ class Subject:
             return 1 in self.replicas
         return self.system.supports_single_replica and self.allowed("kill", {"target": "all"}) is not None
 
-    def allowed(self, fault: str, options: Mapping[str, Any]) -> FaultItem | None:
+    def allowed(self, fault: str, options: OptionsByName) -> FaultItem | None:
         """Return the fault with `options` and the campaign's options for it merged. Return None if the campaign does
         not list this fault, or lists it only with conflicting options.
 
@@ -379,14 +380,14 @@ class Subject:
                 return {fault: {**options, **stated}}
         return None
 
-    def _overrides(self, fault: str, stated: Mapping[str, Any], options: Mapping[str, Any]) -> bool:
+    def _overrides(self, fault: str, stated: OptionsByName, options: OptionsByName) -> bool:
         """Return whether the user's `stated` options would take the effect from one of the search's own `options`, as `from`
         does from `target`. The name of the run would then be wrong.
         """
         added = options.keys() - stated.keys()
         return bool(added & self._ignored(fault, {**options, **stated}).keys() - self._ignored(fault, options).keys())
 
-    def _ignored(self, fault: str, options: Mapping[str, Any]) -> dict[str, str]:
+    def _ignored(self, fault: str, options: OptionsByName) -> dict[str, str]:
         """Return the options that have no effect. Invalid options are reported when a run is loaded."""
         known = {name: value for name, value in options.items() if name in FAULTS[fault].Options.model_fields}
         try:
@@ -472,7 +473,7 @@ def why_impossible(entry: Entry) -> str | None:
     return None
 
 
-def named(name: str, options: Mapping[str, Any]) -> Any:
+def named(name: str, options: OptionsByName) -> Any:
     """Return a system or workload with its options, in the form that a campaign uses."""
     return {name: dict(options)} if options else name
 

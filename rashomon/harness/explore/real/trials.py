@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple, Protocol
+from typing import Literal, NamedTuple, Protocol
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.checkers.guarantees import MISSING_DELETE, MISSING_WRITE
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.diagnosis.explanation.request_steps import StepFinding
@@ -90,7 +91,7 @@ class FlowFinding(NamedTuple):
 
     anomaly: str
     sentence: str
-    options: Mapping[str, Any]
+    options: OptionsByName
     """The workload's options that select the finding's schedule."""
     harm: int = 0
     damage: Sequence[str] = ()

@@ -18,6 +18,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Literal
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.playbook import FaultPattern
 from rashomon.harness.explore.real.subject import Subject
@@ -79,9 +80,7 @@ def fault_seconds(pattern: FaultPattern, variant: Variant, rng: random.Random) -
     return longest if is_outage or len(pattern.faults) > 1 else SHORT_SECONDS[0]
 
 
-def lasting_for_failover(
-    fault: str, options: Mapping[str, Any], seconds: float, failover_seconds: float | None
-) -> float:
+def lasting_for_failover(fault: str, options: OptionsByName, seconds: float, failover_seconds: float | None) -> float:
     """Return the duration of a fault. If it is meant to cause a failover, it lasts long enough for that.
 
     Election timeouts are random, so a failover can take twice as long as the measured one.

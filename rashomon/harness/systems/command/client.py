@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.checkers.limits import usable_cores
 from rashomon.harness.checkers.text.client_advice import COMMAND_ADVICE
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
@@ -84,7 +85,7 @@ class CommandClient(ClientInterface):
                 return f"{self._path}: {problem}"
         return None
 
-    def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+    def start_arguments(self, options: OptionsByName) -> tuple[str, Mapping[str, Any]]:
         client_class = f"{EXECUTABLES_DIRECTORY / 'command_operations.py'}:CommandOperations"
         return client_class, {**self._command.for_client(), "options": options, "directory": str(self._path.parent)}
 

@@ -16,6 +16,7 @@ from typing import Any, ClassVar, Self
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.services import ServiceMap
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.compose.command import compose_error
 from rashomon.harness.systems.compose.file import (
@@ -30,7 +31,7 @@ from rashomon.harness.systems.compose.passwords import password_by_variable
 from rashomon.harness.systems.compose.roles import Role, is_sql_database, role_of
 from rashomon.harness.systems.executables.command_launcher import CLIENT_IMAGE
 from rashomon.harness.systems.external import ExternalSystem
-from rashomon.harness.systems.place import Place
+from rashomon.harness.systems.place import Environment, Place
 from rashomon.harness.systems.upgrades import problem_of_changes
 
 _DEFAULT_READY_SECONDS = 120.0
@@ -86,13 +87,13 @@ class ComposeSystem(ExternalSystem):
         return Project(self.compose_path, self.description.replicas, self.option_variables)
 
     @property
-    def client_variables(self) -> Mapping[str, str]:
+    def client_variables(self) -> Environment:
         if self.has_own_client:
             return password_by_variable(self.read_project())
         return {CLIENT_IMAGE: json.dumps(self.client_image)} if self.client_image else {}
 
     @cached_property
-    def _service_variables(self) -> Mapping[str, str]:
+    def _service_variables(self) -> Environment:
         services = self.read_project().services
         return dict(ChainMap(*(dict(services[name].environment) for name in self.description.replicas)))
 
@@ -121,18 +122,18 @@ class ComposeSystem(ExternalSystem):
     def option_variables(self) -> dict[str, str]:
         return super().option_variables | ({IMAGE: self.new_image} if self.new_image else {})
 
-    def _split_changes(self, changes: Mapping[str, Any]) -> tuple[dict[str, Any], Any]:
+    def _split_changes(self, changes: OptionsByName) -> tuple[dict[str, Any], Any]:
         """Split the changes of an upgrade into those of options, and the new image or None."""
         options = dict(changes)
         return options, None if IMAGE in self.Options.model_fields else options.pop(IMAGE, None)
 
-    def with_options(self, changes: Mapping[str, Any]) -> Self:
+    def with_options(self, changes: OptionsByName) -> Self:
         options, image = self._split_changes(changes)
         changed = super().with_options(options)
         changed.new_image = image or self.new_image
         return changed
 
-    def problem_of_upgrade(self, changes: Mapping[str, Any]) -> str | None:
+    def problem_of_upgrade(self, changes: OptionsByName) -> str | None:
         options, image = self._split_changes(changes)
         if (
             self.Options.model_fields
@@ -145,7 +146,7 @@ class ComposeSystem(ExternalSystem):
             return "name the new image, as in `to: {image: shop:2}`, or change an option that the compose file uses"
         return None
 
-    def missing_for_upgrade(self, changes: Mapping[str, Any]) -> str | None:
+    def missing_for_upgrade(self, changes: OptionsByName) -> str | None:
         """Pull the image that an upgrade names, so that the upgrade neither waits for it nor fails."""
         _, image = self._split_changes(changes)
         if not image or shutil.which("docker") is None:
@@ -156,7 +157,7 @@ class ComposeSystem(ExternalSystem):
                 return None
         return f"the image {image} is not on this machine and cannot be pulled: {compose_error(done.stderr)}"
 
-    def environment(self, place: Place) -> Mapping[str, str]:
+    def environment(self, place: Place) -> Environment:
         if re.fullmatch(r"n\d+", place.replica):
             return super().environment(place)
         first, *others = place.peers  # the peers of any other container are the replicas

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.checkers.text.client_advice import HTTP_ADVICE
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.systems.client_interface import EXECUTABLES_DIRECTORY, ClientInterface
@@ -44,7 +45,7 @@ class DescribedHttpClient(ClientInterface):
     def problem_of_call(self, function: str, arguments: int) -> str | None:
         return self._http.problem_of_delete if function == DELETE else None
 
-    def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+    def start_arguments(self, options: OptionsByName) -> tuple[str, Mapping[str, Any]]:
         directory = str(self._path.parent) if self._http.file_paths else ""
         client_class = f"{EXECUTABLES_DIRECTORY / 'http_operations.py'}:HttpOperations"
         arguments = {**self._http.for_client(), "options": options, "directory": directory}

@@ -12,6 +12,7 @@ from typing import Any
 from rashomon.faults import timing
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.traits import OptionsByName
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.files import PACKAGE_DIRECTORY, python_path
 from rashomon.harness.history.operation_errors import OperationError
@@ -19,6 +20,7 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.sql_levels import SQL_LEVELS
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.client_interface import ClientInterface
+from rashomon.harness.systems.place import Environment
 from rashomon.harness.systems.software import DRIVERS
 from rashomon.harness.systems.sql.description import ALL_LEVELS, SqlDescription, spell_level
 from rashomon.harness.text import join_names
@@ -92,23 +94,21 @@ class DescribedSqlClient(ClientInterface):
         self.drivers = [DRIVER_BY_SCHEME[self._scheme]]
 
     @property
-    def variables(self) -> Mapping[str, str]:
+    def variables(self) -> Environment:
         return {"PYTHONPATH": python_path()}
 
     def fitted_load(self, clients: Mapping[str, Any], replicas: int) -> dict[str, Any]:
         limits = {"concurrency": _MAX_CLIENTS, "rate_per_second": _MAX_RATE}
         return {key: limit for key, limit in limits.items() if (clients.get(key) or 0) > limit}
 
-    def _levels_in_use(self, options: Mapping[str, Any]) -> Sequence[str]:
+    def _levels_in_use(self, options: OptionsByName) -> Sequence[str]:
         return self._offered if options["isolation"] == ALL_LEVELS else [options["isolation"]]
 
-    def workload_defaults(self, options: Mapping[str, Any]) -> Mapping[str, Any]:
+    def workload_defaults(self, options: OptionsByName) -> Mapping[str, Any]:
         on_primary = {} if self.section.standby_reads else {"read_replicas": False}
         return {"sql_levels": list(self._levels_in_use(options)), **on_primary}
 
-    def checker_options(
-        self, options: Mapping[str, Any], workload: Mapping[str, Any]
-    ) -> Mapping[str, Mapping[str, Any]]:
+    def checker_options(self, options: OptionsByName, workload: Mapping[str, Any]) -> Mapping[str, Mapping[str, Any]]:
         standbys = "read" if workload.get("read_replicas") else "unread"
         requirement = {
             "default": self._levels_in_use(options)[-1],
@@ -117,14 +117,14 @@ class DescribedSqlClient(ClientInterface):
         }
         return {"isolation": {"sql": requirement}}
 
-    def statements(self, options: Mapping[str, Any], transaction: Mapping[str, Any]) -> list[str]:
+    def statements(self, options: OptionsByName, transaction: Mapping[str, Any]) -> list[str]:
         settings = self.start_arguments(options)[1]
         lines: list[str] = import_module("rashomon.systems.sql_statements").script_of(
             self._scheme, settings, transaction
         )
         return lines
 
-    def start_arguments(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+    def start_arguments(self, options: OptionsByName) -> tuple[str, Mapping[str, Any]]:
         settings = {**options, **self.section.model_dump(), **self._tls_settings, "has_standbys": self._has_standbys}
         settings["levels"] = list(self._levels_in_use(options))
         settings["isolation"] = settings["levels"][-1]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.systems.place import Environment
 from rashomon.secrets.redact import also_redact
 
 ENV_FILE = ".env"
@@ -38,7 +38,7 @@ def read_env_file(path: Path) -> dict[str, str]:
     return variables
 
 
-def _expand(value: str, variables: Mapping[str, str]) -> str:
+def _expand(value: str, variables: Environment) -> str:
     """Replace escapes and known variables. Any other `$` stays, because it may belong to a password."""
 
     def replacement(match: re.Match[str]) -> str:

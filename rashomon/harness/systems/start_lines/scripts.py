@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from rashomon.harness.systems.place import Programs
+from rashomon.harness.systems.place import Environment, Programs
 
 LIBRARY = Path(__file__).with_name("shell_state.sh")
 SHELL_DIRECTORY = "shell"
@@ -90,7 +90,7 @@ def without_later_commands(text: str, ports: Sequence[int]) -> str:
     return f"__rashomon_end_when_listening {' '.join(map(str, ports))}\n{text}"
 
 
-def line_programs(command: list[str], project: Path, changes: Path, variables: Mapping[str, str]) -> Programs:
+def line_programs(command: list[str], project: Path, changes: Path, variables: Environment) -> Programs:
     """Return how to run a line in the directory `project`. `changes` receives the files that it writes."""
     environment = {"PYTHONDONTWRITEBYTECODE": "1", **variables}  # bytecode would count as the replica's data
     return Programs({"line": command}, environment, changes, project=project)

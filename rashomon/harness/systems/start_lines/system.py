@@ -7,7 +7,7 @@ import os
 import re
 import shutil
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.own_errors import hint_for_private_files
-from rashomon.harness.systems.place import Place, Programs
+from rashomon.harness.systems.place import Environment, Place, Programs
 from rashomon.harness.systems.replica_kinds import ReplicaKind
 from rashomon.harness.systems.start_lines.commands import commands_of
 from rashomon.harness.systems.start_lines.env_file import read_env_file
@@ -41,7 +41,7 @@ class StartLinesSystem(ExternalSystem):
         return self.replicas == 1
 
     @property
-    def client_variables(self) -> Mapping[str, str]:
+    def client_variables(self) -> Environment:
         aliases = f"localhost 127.0.0.1 0.0.0.0 [::1] [::] {socket.gethostname()}"
         return {**super().client_variables, "REPLICA_ALIASES": aliases}
 

@@ -6,7 +6,7 @@ import os
 import re
 import signal
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 import yaml
@@ -18,6 +18,7 @@ from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.systems.compose.command import compose_command as compose_command
 from rashomon.harness.systems.compose.command import compose_error
+from rashomon.harness.systems.place import Environment
 
 FILE, LARGE_FILE = "docker-compose.yml", "docker-compose.nine.yml"
 _REPLICAS_IN_FILE = 5
@@ -48,7 +49,7 @@ def compose_file(services: Sequence[str] = ()) -> Path:
     )
 
 
-def up(project: str, services: Sequence[str], environment: Mapping[str, str]) -> None:
+def up(project: str, services: Sequence[str], environment: Environment) -> None:
     """Start the given services, without restarting running services. Raises `ClusterError` with compose's error message."""
     _compose(project, ["up", "--detach", "--no-recreate", *services], environment, _UP_SECONDS, services)
 
@@ -78,7 +79,7 @@ def images() -> list[str]:
 def _compose(
     project: str,
     arguments: Sequence[str],
-    environment: Mapping[str, str],
+    environment: Environment,
     timeout_seconds: float,
     services: Sequence[str] = (),
 ) -> str:
@@ -95,7 +96,7 @@ def _compose(
 
 
 def run_compose(
-    file: Path, project: str, arguments: Sequence[str], environment: Mapping[str, str], timeout_seconds: float
+    file: Path, project: str, arguments: Sequence[str], environment: Environment, timeout_seconds: float
 ) -> str:
     """Run a compose command on `file` and return its output. Raises `ClusterError` with compose's error message on
     failure, or its subclass `BuildError` if an image could not be built.
