@@ -421,11 +421,13 @@ def fault_context(case: RunSpec, system: System) -> RunContext:
     """Return the facts from which a fault decides whether it works in a case."""
     parts, hits_packets = case.part_by_replica if case.parts else {}, uses_network_namespaces(case.cluster, system)
     context = run_context(case.cluster, case.replica_names, system, short_name(case.system.name), parts, hits_packets)
+    if case.cluster_kind != context.cluster_kind:
+        context = replace(context, capabilities=case.cluster_kind)
     if case.cluster_kind.simulates_executables:
         context = replace(context, can_be_simulated=False)
     if case.cluster_kind.runs_servers:  # the tracer needs nothing else from this machine
         context = replace(context, why_no_clock_shifts=lambda: None, why_no_disk_errors=lambda: None)
-    context = replace(context, capabilities=case.cluster_kind, has_lock_holders=has_lock_holders(case))
+    context = replace(context, has_lock_holders=has_lock_holders(case))
     return workload_rules(case.workload.name).adapt_fault_context(context)
 
 

@@ -74,3 +74,8 @@ def test_another_relay_is_named_if_it_is_the_only_way_between_the_replicas(proje
     proxies = project({}, others=["relay"])
     assert proxies.read() == {}
     assert ("through the service relay" in (proxies.describe_unattributed(connections) or "")) == is_named
+
+
+def test_a_load_balancer_between_the_replicas_is_named_although_they_also_talk_directly(project):
+    connections = [("n1", "nginx", 80), ("nginx", "n2", 80), ("n1", "n2", 80)]
+    assert "through the service nginx" in project({}, others=["nginx"]).describe_unattributed(connections)

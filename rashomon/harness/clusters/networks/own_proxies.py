@@ -17,6 +17,7 @@ from rashomon.faults.cluster import Link, NetworkError
 from rashomon.faults.toxiproxy import PROBE_SECONDS, ProxyAddress, read_proxies
 from rashomon.harness.clusters.hosts.compose_services import Services
 from rashomon.harness.systems.compose.format import ComposeService, as_mapping
+from rashomon.harness.systems.compose.roles import Role, role_of
 from rashomon.harness.systems.place import HOST, Connect
 from rashomon.harness.text import join_names
 
@@ -71,7 +72,9 @@ class OwnProxies:
         for source in reached:  # the list grows
             reached += [link.target for link in links if link.source == source and link.target not in reached]
         relays = {link.source for link in links if link.target in self._replicas} & {*reached} - {*self._replicas}
-        if has_known_link or not (services := sorted({self._service(name).name for name in relays})):
+        if has_known_link:  # a database or a worker may also call the replicas, without passing their messages on
+            relays = {name for name in relays - self.containers if role_of(self._service(name), ()) is Role.PROXY}
+        if not (services := sorted({self._service(name).name for name in relays})):
             return None
         return (
             f"faults cannot tell the links between the replicas apart, because these links go through the service "

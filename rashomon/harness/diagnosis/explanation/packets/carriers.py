@@ -161,7 +161,8 @@ class SightedValue:
         if may_lead(message.source, message.time_ns) or may_lead(message.target, message.time_ns):
             return False
         earlier = (other for other in self.traffic.messages if other.time_ns <= end_ns(self.write))
-        return self.write.type != "ok" or any(
+        is_acknowledged_later = self.write.type == "ok" and message.time_ns <= end_ns(self.write)
+        return not is_acknowledged_later or any(
             may_lead(node, other.time_ns) for other in earlier for node in (other.source, other.target)
         )
 
