@@ -26,7 +26,7 @@ The packages are layers, so each of these features has a part in several of them
 - Compose projects are read by `systems/compose/`, and started by `clusters/hosts/docker/`, if necessary in the
   `runner/`. `cli/compose/` has their part of `rashomon init`, and `cli/new_system/` the files that it writes.
 - The consistency report takes the guarantee of each anomaly from `checkers/guarantees.py`. `diagnosis/guarantees.py`,
-  `diagnosis/exposure.py`, `diagnosis/damage.py` and `clusters/disks/reach.py` record what a run has earned.
+  `diagnosis/exposure.py`, `diagnosis/guarantees.py` and `clusters/disks/reach.py` record what a run has earned.
   `diagnosis/held_rules.py` has the rules, and `diagnosis/consistency.py` the table.
 
 `text.py` formats counts, lists of names and shortened text for all messages.

@@ -5,7 +5,6 @@ effects.py         the changed rows that count as a request's effect
 replay.py          replays the recording, and sets the checkpoints
 pairs.py           ranks the pairs by the rows that they change
 stages.py          finds a checkpoint at which both requests of a pair work
-steps.py           the steps of a trial
 flash_messages.py  refusals that only the next page shows
 rounds.py          the order of the flows, and their time
 search.py          the whole search of one run

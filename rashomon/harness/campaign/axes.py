@@ -1,4 +1,4 @@
-"""Parses the items of a campaign's axes: systems, workloads and seeds. `fault_syntax.py` parses the faults."""
+"""Parses the items of a campaign's axes: systems, workloads and seeds. `cases.py` parses the faults."""
 
 from __future__ import annotations
 

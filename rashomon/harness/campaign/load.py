@@ -41,7 +41,7 @@ matrix. It can have any of the keys above except `name` and `description`, and i
       - {systems: {primary-backup: {replication: async}}, faults: kill, expect: violation}
       - {systems: multi-paxos, faults: kill}
 
-`fault_syntax.py` describes the schedule of a fault.
+`cases.py` describes the schedule of a fault.
 """
 
 from __future__ import annotations

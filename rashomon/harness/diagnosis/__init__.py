@@ -5,7 +5,6 @@ Read these files first:
 - `record.py` computes the `Diagnosis` of a finding (`checkers/diagnosis.py`), which `results.json` stores with it.
 - `causes.py` is the ordered list of rules for causes. `explanation/` follows a value through the traffic for them.
 - `timeline.py` says who led, who took over and who was cut off.
-- `damage.py` groups the diagnoses of a run. A search groups its findings by that damage.
 - `guarantees.py` and `consistency.py` fill the cells of the consistency report.
 
 Design decisions:

@@ -10,25 +10,31 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property
 from itertools import chain
 from typing import Literal, NamedTuple
 
 from rashomon.harness.campaign.checks import check_options, checker_names
 from rashomon.harness.checkers.checker import run_checker
+from rashomon.harness.checkers.diagnosis import Diagnosis
 from rashomon.harness.checkers.guarantees import (
     ASSERTIONS_HOLD,
     DELETES_KEPT,
     DELIVERED_ONCE,
     INVARIANTS_HOLD,
     LIMITS_MET,
+    LOSSES,
     ORDER_KEPT,
     READS_CURRENT,
     REPLICAS_RECOVER,
     RESULTS_CORRECT,
     TRANSACTIONS_ISOLATED,
     WRITES_KEPT,
+    guarantee_of,
+    severity_rank,
 )
+from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.models.queue.at_least_once import AtLeastOnce
 from rashomon.harness.checkers.models.traits import traits_of
 from rashomon.harness.checkers.result import CheckResult
@@ -44,6 +50,7 @@ from rashomon.harness.checkers.run.conditions import (
     CAUGHT_UP,
     DATA_SEEN_AGAIN,
     WORKS_AGAIN,
+    Conditions,
     causes_first,
     recorded_conditions,
 )
@@ -58,19 +65,20 @@ from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.staleness import Staleness
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis import held_rules as rules
+from rashomon.harness.diagnosis.acceptance.entries import needed_by_all
 from rashomon.harness.diagnosis.activity import ActivityReader
 from rashomon.harness.diagnosis.cell_evidence import count_passed
-from rashomon.harness.diagnosis.checked_models import EVENTUALLY_CONSISTENT, satisfied_model
+from rashomon.harness.diagnosis.checked_models import EVENTUALLY_CONSISTENT, decided_model, satisfied_model
 from rashomon.harness.diagnosis.count_table import count_during_faults, count_run
-from rashomon.harness.diagnosis.damage import find_damage, violated_guarantees
 from rashomon.harness.diagnosis.exposure import Exposure
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, faults_behind, kind_of_injection, kinds_of_injections
 from rashomon.harness.diagnosis.fault_timeline import read_roles
 from rashomon.harness.diagnosis.held_rules import RULES, HeldRule
+from rashomon.harness.diagnosis.record import RunEvidence, diagnose, shows_damage
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.functions import DELETE
-from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
+from rashomon.harness.run_result import Damage, GuaranteeTest, MissedTest, RunGuarantees
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.routers import members_behind_routers, routers_of
@@ -384,3 +392,61 @@ def _is_decided(check: CheckResult) -> bool:
     }:  # the cells of the faults concerned have their own rules
         return True
     return check.verdict != "unknown" and not check.statistics.get("undecided_keys")
+
+
+def violated_guarantees(spec: RunSpec, checks: Sequence[CheckResult]) -> set[str]:
+    """Return the guarantees that any finding contradicts, even if it is only the effect of a loss."""
+    diagnoses = [diagnosis for _, _, diagnosis in _diagnoses(checks, RunEvidence.of(spec, (), ()))]
+    violated = {diagnosis.guarantee for diagnosis in diagnoses}
+    if any(guarantee_of(diagnosis.anomaly) == READS_CURRENT for diagnosis in diagnoses):  # it may stand for a loss
+        violated.add(READS_CURRENT)
+    if any(check.gone for check in checks):
+        violated.add(WRITES_KEPT)
+    if any(check.verdict == "violation" and not check.findings for check in checks):
+        violated.add(RESULTS_CORRECT)
+    return violated
+
+
+def find_damage(
+    spec: RunSpec,
+    checks: Sequence[CheckResult],
+    injections: Sequence[RecordedInjection],
+    has_stopped_waiting: bool,
+    history: Sequence[Event],
+    exposure: Exposure | None = None,
+) -> list[Damage]:
+    """Return the damage that the findings show, the worst first. The effects of a loss are part of that loss."""
+    damage_by_key: dict[tuple[object, ...], Damage] = {}
+    for number, check, diagnosis in _diagnoses(checks, RunEvidence.of(spec, history, injections)):
+        cause = diagnosis.cause.kind if diagnosis.cause else ""
+        key = diagnosis.guarantee, diagnosis.anomaly, cause, diagnosis.were_all_down, *diagnosis.faults
+        if diagnosis.is_effect:
+            continue
+        if first := damage_by_key.get(key):
+            damage_by_key[key] = replace(first, behaviors=needed_by_all([first.behaviors, diagnosis.behaviors]))
+            continue
+        faults = [fault for fault in injections if fault.number in diagnosis.fault_numbers]
+        needs_wait = diagnosis.guarantee in (WRITES_KEPT, DELETES_KEPT) or check.checker == Conditions.name
+        # The checkers of weaker models also report lost writes, which those models allow.
+        contradicts_model = diagnosis.anomaly not in LOSSES or check.checker == Linearizable.name
+        damage_by_key[key] = Damage(
+            guarantee=diagnosis.guarantee,
+            anomaly=diagnosis.anomaly,
+            faults=diagnosis.faults,
+            were_all_down=diagnosis.were_all_down,
+            cause=cause,
+            finding=number,
+            is_confirmed=not (has_stopped_waiting and needs_wait),
+            met=exposure.circumstances(faults) if exposure and faults else None,
+            behaviors=diagnosis.behaviors,
+            model=decided_model(check) if contradicts_model else "",
+        )
+    return sorted(damage_by_key.values(), key=lambda damage: (severity_rank(damage.guarantee), damage.finding))
+
+
+def _diagnoses(checks: Sequence[CheckResult], run: RunEvidence) -> Iterator[tuple[int, CheckResult, Diagnosis]]:
+    """Yield the index in `RunResult.findings`, the check and the diagnosis of each finding that shows damage."""
+    findings = ((check, finding) for check in diagnose(checks, run) for finding in check.findings)
+    for number, (check, finding) in enumerate(findings):
+        if shows_damage(check) and finding.diagnosis:
+            yield number, check, finding.diagnosis

@@ -10,12 +10,15 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
+from pydantic_core import PydanticUndefined, to_jsonable_python
+
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.client_advice import (
     may_come_from_resending,
     question_of_client,
 )
+from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.diagnosis.fault_timeline import read_notes, replica_order
 from rashomon.harness.diagnosis.finding_order import worst_first
 from rashomon.harness.diagnosis.log_lines import LogLine, LogLines, read_log_lines
@@ -28,37 +31,49 @@ from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.headline import ShownFindings, headline, read_shown_findings, why_lost
 from rashomon.harness.report.index import consistency_of
-from rashomon.harness.report.maelstrom_figures import maelstrom_figures
+from rashomon.harness.report.maelstrom_figures import KeyFigure, maelstrom_figures
 from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
 from rashomon.harness.report.narration.story import Story, read_story, story_of_finding
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page_data import page_data, script_json, time_axis_data
-from rashomon.harness.report.page_header import (
-    file_figures,
-    key_figures,
-    lead_lines,
-    page_warnings,
-    setup_rows,
-    strongest_model,
-)
-from rashomon.harness.report.page_tables import availability_statistics, recovery_rows
 from rashomon.harness.report.pictures.finding import FindingView, read_findings
 from rashomon.harness.report.pictures.sequence_diagram import Diagram, lay_out
 from rashomon.harness.report.proof_logs import lines_of_proof, with_exceptions_on_one_line
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.report.run_directory import RunDirectory
-from rashomon.harness.report.summary import for_display, shrink_command, status_of, success_fraction, warning_sentences
+from rashomon.harness.report.summary import (
+    failover_time,
+    for_display,
+    longest_outage,
+    reason_lines,
+    seed_text,
+    shrink_command,
+    silent_sentence,
+    status_of,
+    success_fraction,
+    verified_faults,
+    warning_sentences,
+)
 from rashomon.harness.report.text import (
+    as_dictionaries,
     as_integer,
+    as_number,
     as_sentences,
+    format_count,
+    format_options,
+    name_with_options,
     plain_text,
 )
 from rashomon.harness.report.trace_file import read_steps
 from rashomon.harness.run_result import RunResult, describe_unexpected
 from rashomon.harness.sources import is_description_path
+from rashomon.harness.spec.run import Named
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import advice_for
 from rashomon.harness.text import capitalize
+from rashomon.harness.workloads import WORKLOADS
+from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.registry import Registry
 
 _MAX_FINDINGS_IN_LOG = 5
 _PASSED_CHECK = "The client passed its check. If you still suspect it:"
@@ -75,6 +90,18 @@ _TIME_COLUMN_WIDTH = 8
 
 _MAX_EXPANDED_LINES = 60
 _MIN_COLLAPSED_LINES = 3
+
+_SHOWN_ELSEWHERE = {
+    "operations",
+    "succeeded",
+    "success_fraction",
+    "longest_unavailable_seconds",
+    "longest_unavailable_window",
+    "failover_seconds",
+    "recoveries",
+    "progress",
+    "seconds",
+}
 
 
 class ReportSection(Protocol):
@@ -327,3 +354,196 @@ def merge_with_events(lines: Sequence[LogLine], events: Iterable[Entry]) -> list
 
 def _is_minor(item: Entry | LogLine) -> bool:
     return isinstance(item, LogLine) and item.rank >= _MAX_EXPANDED_LINES
+
+
+def lead_lines(result: RunResult, findings: Sequence[FindingView], why: str) -> list[str]:
+    """Return the lines below the headline: the explanation `why`, and the reason for the verdict.
+
+    The proof follows directly, so the lines of its text are omitted here.
+    """
+    if findings and findings[0].number:  # the reason is the text of a milder finding
+        return list(filter(None, [why]))
+    in_proof = {line for finding in findings for line in finding.sentence.split("\n")}
+    reason = [line for line in reason_lines(result, result.headline) if line not in in_proof]
+    if findings and reason:  # the summary of a check may begin with the first line of its finding
+        clause, _, rest = reason[0].partition("; ")
+        if is_same_sentence(clause, findings[0].lines.headline):
+            reason[0] = rest
+    return list(filter(None, [why, *reason]))
+
+
+def strongest_model(result: RunResult) -> list[KeyFigure]:
+    """Return a key figure for the strongest consistency model that holds. Empty if the `consistency` checker did not run."""
+    strongest = result.statistics("consistency").get("strongest")
+    if strongest is None:
+        return []
+    return [
+        KeyFigure(
+            "Strongest model",
+            " and ".join(as_sentences(strongest)) or "none",
+            "the strongest consistency model (linearizable, sequential or causal) that the history was proved to satisfy",
+        )
+    ]
+
+
+def key_figures(run: RunResult, has_load: bool = True) -> list[KeyFigure]:
+    """Return the key figures of a run. Without a steady load, the gaps between its operations mean nothing."""
+    faults = "–" if run.faults is None else verified_faults(run) or "none"
+    gaps = [
+        KeyFigure(
+            "Failover",
+            failover_time(run) or "–",
+            run.failover or "shown only if another replica took over",
+        ),
+        KeyFigure(
+            "Longest outage",
+            _seconds(longest_outage(run), decimals=2),
+            "the longest time without any successful operation",
+        ),
+    ]
+    return [
+        *(gaps if has_load else ()),
+        KeyFigure("Faults verified", faults, "the faults whose effect was confirmed by a measurement"),
+        KeyFigure("Workload", _seconds(run.seconds.work), "how long clients sent operations"),
+        KeyFigure(
+            "Total time",
+            _seconds(run.seconds.total),
+            "the time from the start of the cluster to the verdict",
+        ),
+        KeyFigure("Seed", seed_text(run), "the number that determines all random choices of the run"),
+        KeyFigure(
+            "Cluster",
+            run.cluster if run.replicas is None else f"{run.cluster} × {run.replicas}",
+            "kind of cluster × number of replicas",
+        ),
+    ]
+
+
+def _seconds(value: float | None, decimals: int = 1) -> str:
+    return "–" if value is None else f"{value:.{decimals}f} s"
+
+
+def file_figures(run: RunDirectory) -> list[KeyFigure]:
+    """Return the key figures of a history that is not part of a run."""
+    models = [check.statistics["model"] for check in run.results.checks if "model" in check.statistics]
+    figures = [
+        KeyFigure("Model", ", ".join(as_sentences(models)), "the specification that the history was checked against"),
+        KeyFigure("Format", run.checked.format if run.checked else "", "the format of the history file"),
+    ]
+    return [figure for figure in figures if figure.value]
+
+
+def page_warnings(run: RunDirectory, result: RunResult) -> list[str]:
+    """Return the warnings for the top of a report: reasons to doubt the rest of the page, which readers must see first."""
+    warnings = []
+    if result.error:
+        warnings.append(f"The run failed: {result.error}")
+    if result.interrupted:
+        warnings.append("The run was interrupted. Only the operations before the interruption were checked.")
+    if silent := silent_sentence(result):
+        warnings.append(f"{silent}: see the replicas' logs below.")
+    warnings += [f"The network can't be trusted: {sentence}" for sentence in as_sentences(run.results.tainted)]
+    warnings += [capitalize(sentence) for sentence in as_sentences(run.results.caveats)]
+    warnings += [f"The history is malformed: {problem}" for problem in as_sentences(run.results.audit)]
+    client_bugs = [error for error in run.results.client_errors if error.is_mistake]
+    warnings += [
+        f"A bug in the client: {format_count(error.count)} {plain_text(error.f, 60)} operations ended with "
+        + plain_text(error.text)
+        for error in client_bugs[:3]
+    ]
+    return warnings + run.problems
+
+
+@dataclass(frozen=True)
+class SetupRow:
+    """One part of a run, such as its system, formatted for display."""
+
+    title: str
+    name: str
+    details: str = ""
+    """The seeded bugs, and the options that differ from their defaults."""
+    defaults: str = ""
+    """The options that have their default values. The report folds them away."""
+
+
+def setup_rows(result: RunResult, faults: Sequence[RecordedInjection]) -> list[SetupRow]:
+    """Return a row for each of the run's system, state machine, workload and faults."""
+    bugs = [f"seeded bug: {bug}" for bug in as_sentences(result.system.bugs)]
+    kinds = list(dict.fromkeys(fault.fault for fault in faults))
+    parts = (
+        ("System", result.system.name, *_split_options(result.system, PROTOCOLS, bugs)),
+        ("State machine", result.machine, "", ""),  # a run with transactions has none
+        ("Workload", result.workload.name, *_split_options(result.workload, WORKLOADS)),
+        ("Faults", result.nemesis, ", ".join(kinds) if len(kinds) > 1 else "", ""),
+    )
+    return [SetupRow(title, name_with_options(name), details, rest) for title, name, details, rest in parts if name]
+
+
+def _split_options(part: Named, registry: Registry, remarks: Sequence[str] = ()) -> tuple[str, str]:
+    """Format the `remarks` with the options that differ from their defaults, and separately the other options.
+
+    The defaults of a user's part are unknown unless its code is already imported. An option then counts as changed if the
+    campaign stated it.
+    """
+    declared = _declared_defaults(part.name, registry)
+    changed: dict[str, Any] = {}
+    unchanged: dict[str, Any] = {}
+    for option, value in part.options.items():
+        is_changed = value != declared[option] if option in declared else option in part.stated
+        (changed if is_changed else unchanged)[option] = value
+    return ", ".join(filter(None, [*remarks, format_options(changed)])), format_options(unchanged)
+
+
+def _declared_defaults(name: str, registry: Registry) -> dict[str, Any]:
+    """Return the default of each option as a JSON value. This never imports code that a stored run names."""
+    fields = getattr(getattr(registry.trusted(name), "Options", None), "model_fields", {})
+    return {
+        option: to_jsonable_python(field.default, fallback=repr)
+        for option, field in fields.items()
+        if field.default is not PydanticUndefined
+    }
+
+
+def availability_statistics(result: RunResult) -> dict[str, Any]:
+    """Return the statistics of the availability checker, except those that the report shows elsewhere."""
+    statistics = result.statistics("availability")
+    return {name: value for name, value in statistics.items() if name not in _SHOWN_ELSEWHERE}
+
+
+@dataclass(frozen=True)
+class RecoveryRow:
+    """The throughput during one fault, and the time that the cluster took to recover from it."""
+
+    number: str
+    fault: str
+    counted: str
+    """The period from the fault taking effect until its healing began, formatted for display. Empty if unknown."""
+    per_second: float | None
+    """Successful operations per second while the fault was in effect."""
+    seconds: float | None
+    """The time from the end of the healing to the next successful operation, or None if no operation succeeded."""
+    share: float
+    """The recovery time as a percentage of the run's longest recovery time. It sets the length of the bar."""
+
+
+def _format_period(progress: dict[str, Any]) -> str:
+    begin, end = as_number(progress.get("from")), as_number(progress.get("to"))
+    return "" if begin is None or end is None else f"{begin:.3f} to {end:.3f} s"
+
+
+def recovery_rows(result: RunResult) -> list[RecoveryRow]:
+    availability = result.statistics("availability")
+    recoveries = as_dictionaries(availability.get("recoveries"))
+    progress = {as_integer(entry.get("number")): entry for entry in as_dictionaries(availability.get("progress"))}
+    longest = max((as_number(entry.get("seconds")) or 0.0 for entry in recoveries), default=0.0)
+    return [
+        RecoveryRow(
+            number=plain_text(entry.get("number"), 20),
+            fault=plain_text(entry.get("fault"), 60),
+            counted=_format_period(counts := progress.get(as_integer(entry.get("number")), {})),
+            per_second=as_number(counts.get("per_second")),
+            seconds=(length := as_number(entry.get("seconds"))),
+            share=0.0 if not longest or length is None else round(length / longest * 100, 1),
+        )
+        for entry in recoveries
+    ]

@@ -14,7 +14,6 @@ Each module imports only modules that are listed below it.
     programs/       hosts programs that speak Maelstrom's protocol as the replicas, in place of a protocol
     simulation      the course of every run: setup, phases, and result
     recording       the history of a run
-    last_request    the final liveness check: a lone client must get a response after messages were lost
     triggers        injects a fault when a replica sends, receives or persists something
     runtime         resumes the tasks of the clients and the nemesis on virtual time
     cluster         creates a protocol's replicas; faults kill, pause and measure them through it

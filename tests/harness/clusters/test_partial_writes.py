@@ -7,7 +7,7 @@ import random
 import pytest
 
 from rashomon.faults.partial_writes import PAGE_BYTES, PartialWrites
-from rashomon.simulation.simulator.servers.file_model import File, FileChange, apply_changes, roll_back_files
+from rashomon.simulation.simulator.servers.disks import File, FileChange, apply_changes, roll_back_files
 
 
 class TrackedFile:

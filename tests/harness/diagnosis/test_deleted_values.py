@@ -3,7 +3,7 @@
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.diagnosis.explanation.deleted_value import MissedDelete, explain_missed_delete
+from rashomon.harness.diagnosis.explanation.recorded_findings import MissedDelete, explain_missed_delete
 from tests.support.packet_runs import KEY, OLD, PacketRun, ms, operation_at
 
 VALUE = b"append k0.0 1000020"

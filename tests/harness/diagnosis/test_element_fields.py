@@ -2,7 +2,7 @@
 
 import pytest
 
-from rashomon.harness.diagnosis.explanation.element_fields import ElementFields
+from rashomon.harness.diagnosis.explanation.findings import ElementFields
 from rashomon.harness.history.trace import DROPPED
 from tests.support.timed_trace import TimedTrace, ns, operation, times
 

@@ -9,7 +9,7 @@ import pytest
 
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.checkers.run.availability import Availability
-from rashomon.harness.report.page_header import key_figures
+from rashomon.harness.report.page import key_figures
 from rashomon.harness.runs.results import RunRecord
 from tests.support.staged_runs import with_data
 

@@ -19,10 +19,10 @@ from rashomon.harness.checkers import result as result_module
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.diagnosis import causes
-from rashomon.harness.diagnosis.damage import find_damage
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.diagnosis.explanation.path_cause import FoundCause
 from rashomon.harness.diagnosis.facts import with_facts
+from rashomon.harness.diagnosis.guarantees import find_damage
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report import make_report

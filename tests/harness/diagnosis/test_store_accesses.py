@@ -3,7 +3,7 @@
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.diagnosis.explanation.store_accesses import StoreAccesses
+from rashomon.harness.diagnosis.explanation.findings import StoreAccesses
 from tests.support.timed_trace import TimedTrace, ns, times
 
 LONG = list(range(10))

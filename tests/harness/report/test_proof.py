@@ -12,8 +12,7 @@ import pytest
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
-from rashomon.harness.report.page import report_page
-from rashomon.harness.report.page_header import setup_rows
+from rashomon.harness.report.page import report_page, setup_rows
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.pictures.finding import read_findings, render_picture
 from rashomon.harness.report.run_directory import RunDirectory

@@ -19,7 +19,7 @@ from rashomon.harness.scenes.check import (
     is_explained,
 )
 from rashomon.harness.scenes.generation import INITIAL_VALUES, KINDS, RANGE_READ, READS, UPSERT, Action, generate_scene
-from rashomon.harness.scenes.proof import _anomaly_of
+from rashomon.harness.scenes.search import _anomaly_of
 from rashomon.harness.scenes.statements import SceneTable, row_key
 
 TABLE = SceneTable("postgresql", "scene", ["id", "val"])

@@ -9,15 +9,13 @@ It is evidence for a finding's diagnosis (`../record.py`), from which reports ta
 
 For programs:
 
-- `element_fields.py` finds the fields in which a program sends the elements of a set.
 - `proof_messages.py` selects the messages behind the operations of any proof.
-- `store_accesses.py` finds stale reads and overwritten values in the key-value services.
 
 For real replicas, and servers in virtual time:
 
 - `recorded_findings.py` explains a finding, or says why its value cannot be followed.
 - `written_values.py` finds the write that a finding has missed, and `packets/` the messages with its value.
-- `write_path.py` knows who had the write when, and `value_path.py` describes that.
+- `write_path.py` knows who had the write when, and `recorded_findings.py` describes that.
 - `stored_value.py` knows which files had the write at a kill.
 - `path_rules.py` has the rules of `../causes.py` that read the path. `path_cause.py` lists the kinds of cause.
 - `repeated_writes.py` explains a write that took effect twice, and `failed_starts.py` a crash during a restart.

@@ -1,12 +1,28 @@
-"""Adds a `MessageExplanation` to the findings of a run, from a trace of programs or from recorded traffic."""
+"""Adds a `MessageExplanation` to the findings of a run, from a trace of programs or from recorded traffic.
+
+This module also finds the messages that carry an element of a set, without knowing the program's message format.
+
+Elements are small integers, and so are sequence numbers, terms and counts. A field of a message type is an *element field* only
+if every integer that it ever holds is an element that its sender had been told before. A counter soon fails that test.
+
+A program can also send elements as ranges, as a bitmap or compressed. Some node then reads an element that it has not
+received in any element field, and `is_readable` is false.
+
+This module also finds the two common mistakes with a key-value service: trusting a stale read, and a `write` where a `cas`
+is needed.
+
+The protocol defines the messages of services, so their meaning is known, unlike that of the messages between nodes.
+"""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+import re
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import zip_longest
+from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.eventual_counter.model import EventualCounter
 from rashomon.harness.checkers.models.eventual_set.model import EventualSet
@@ -20,7 +36,6 @@ from rashomon.harness.checkers.result import (
 )
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.diagnosis.explanation import proof_messages
-from rashomon.harness.diagnosis.explanation.element_fields import ElementFields
 from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate, undelivered_before
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns, written_values
 from rashomon.harness.diagnosis.explanation.recorded_findings import (
@@ -28,14 +43,15 @@ from rashomon.harness.diagnosis.explanation.recorded_findings import (
     RecordingExplainer,
     is_about_a_value,
 )
-from rashomon.harness.diagnosis.explanation.store_accesses import StoreAccesses
-from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCause, Traffic
+from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
 from rashomon.harness.diagnosis.facts import map_findings
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES, ErrorCode, error_code
+from rashomon.harness.history.message_bodies import ENVELOPE_FIELDS, describe_json, words_in
 from rashomon.harness.history.operations import HistoryOperation, grouped, indexed, pair_events
 from rashomon.harness.history.trace import Step
-from rashomon.harness.history.values import plain_text
+from rashomon.harness.history.values import canonical, plain_text
 
 _MAX_FINDINGS = 10
 _MAX_OPERATIONS = 12
@@ -43,6 +59,16 @@ _INCOMPLETE = "The trace lacks messages behind this finding. It keeps only the e
 
 NarrateProof = Callable[[Finding, Sequence[TracedMessage], Sequence[RecordedInjection]], list[str]]
 """Describes the operations of a finding, its messages and the relevant faults as lines of text."""
+
+_Field = tuple[str, ...]
+"""The type of a message, followed by the object keys that lead to a value."""
+
+_INTEGER = re.compile(r"0|[1-9][0-9]{0,17}")
+_ANY_KEY, _KEYS = "*", "(keys)"
+
+_SEQUENTIAL_STORE, _EVENTUAL_STORE = "seq-kv", "lww-kv"
+_RECENT_VALUES = 128  # well above the number of old states that this store keeps
+_CHANGES = ("write_ok", "cas_ok")
 
 
 def explain_findings(
@@ -223,3 +249,276 @@ class _FindingExplainer:
 def _unspread(finding: Finding) -> Omission | None:
     """Return the omission of a finding whose nodes must pass each update on. A register's node may ask others instead."""
     return finding.omission if finding.checker in (EventualSet.name, EventualCounter.name) else None
+
+
+class ElementFields:
+    """Follows the `wanted` elements through the messages of a run. Implements `missing_update.Carriers`."""
+
+    def __init__(self, traffic: Traffic, operations: Sequence[HistoryOperation], wanted: Iterable[int]) -> None:
+        self._traffic = traffic
+        self._nodes = traffic.nodes
+        self._wanted = set(wanted)
+        self._mentions: dict[int, list[tuple[SentMessage, _Field]]] = defaultdict(list)
+        self._received: dict[tuple[str, _Field], set[int]] = defaultdict(set)
+        adds = [operation for operation in operations if type(operation.value) is int]
+        self._untraced = {add.value for add in adds if add.call_ns <= traffic.complete_from_ns}
+        self._fields = self._find_fields(traffic.messages, adds)
+        self._types = {field[0] for field in self._fields}
+        self.is_readable = self._explains_reads(operations, adds)
+        """Whether the element fields show how each node got every element that it read."""
+
+    def carriers(self, element: int) -> list[SentMessage]:
+        """Return the messages that have a wanted element in an element field, in the order in which they were sent."""
+        return list(dict.fromkeys(message for message, field in self._mentions[element] if field in self._fields))
+
+    def may_have_received(self, node: str, first_ns: float, last_ns: float) -> bool:
+        return any(
+            message.target == node and message.arrival_ns <= last_ns and self._may_hide_elements(message)
+            for message in self._traffic.between(first_ns, last_ns)
+        )
+
+    def may_have_sent(self, node: str, first_ns: float, last_ns: float) -> bool:
+        sent = self._traffic.between(first_ns, last_ns)
+        return any(message.source == node and self._may_hide_elements(message) for message in sent)
+
+    def _may_hide_elements(self, message: SentMessage) -> bool:
+        """Return whether a message has data, although its type has no element field."""
+        return message.type not in self._types and any(
+            value and not (isinstance(value, str) and value in self._nodes)
+            for name, value in message.body.items()
+            if name not in ENVELOPE_FIELDS
+        )
+
+    def _find_fields(self, messages: Sequence[SentMessage], adds: Sequence[HistoryOperation]) -> set[_Field]:
+        told: dict[str | None, set[int]] = defaultdict(self._untraced.copy)
+        later_adds = sorted(adds, key=lambda add: -add.call_ns)
+        is_element_field: dict[_Field, bool] = {}
+        for message in messages:
+            while later_adds and later_adds[-1].call_ns <= message.time_ns:
+                add = later_adds.pop()
+                told[add.replica].add(add.value)
+            for field, integers in _integers_by_field(message, self._nodes).items():
+                known = integers & told[message.source]
+                is_element_field[field] = is_element_field.get(field, True) and len(known) == len(integers)
+                for element in known & self._wanted:
+                    self._mentions[element].append((message, field))
+                if message.delivery.arrival_ns is not None:
+                    told[message.target] |= known
+                    self._received[message.target, field] |= known
+        return {field for field, holds_elements in is_element_field.items() if holds_elements}
+
+    def _explains_reads(self, operations: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> bool:
+        origins = {add.value: add.replica for add in adds if add.value not in self._untraced}
+        last_reads = {read.replica: read.result for read in operations if isinstance(read.result, list | tuple)}
+        unexplained = {
+            node: {value for value in values if type(value) is int and origins.get(value, node) != node}
+            for node, values in last_reads.items()
+        }
+        for (node, field), elements in self._received.items():
+            if field in self._fields and node in unexplained:
+                unexplained[node] -= elements
+        return not any(unexplained.values())
+
+
+def _integers_by_field(message: SentMessage, nodes: Collection[str]) -> dict[_Field, set[int]]:
+    """Return the integers in each field. Programs also write an integer as `5.0`, as `"5"`, or as the key of an object."""
+    integers: dict[_Field, set[int]] = defaultdict(set)
+    pending: list[tuple[_Field, Any]] = [((message.type,), message.body)]
+    while pending:
+        field, value = pending.pop()
+        if type(value) is dict:
+            for name, part in value.items():
+                if is_integer := _INTEGER.fullmatch(name):
+                    integers[(*field, _KEYS)].add(int(name))
+                if name not in ENVELOPE_FIELDS:
+                    pending.append(((*field, _ANY_KEY if is_integer or name in nodes else name), part))
+        elif type(value) is list and set(map(type, value)) == {int}:
+            integers[field].update(value)
+        elif type(value) is list:
+            pending.extend((field, part) for part in value)
+        elif _is_integer(value):
+            integers[field].add(int(value))
+    return integers
+
+
+def _is_integer(value: Any) -> bool:
+    if type(value) is str:
+        return _INTEGER.fullmatch(value) is not None
+    return type(value) is int or (type(value) is float and value.is_integer())
+
+
+class _StoreAccess(NamedTuple):
+    """A read or a successful change of one key."""
+
+    request: SentMessage
+    response: SentMessage
+    may_be_void: bool = False
+    """Whether this is a change that the service may have executed on an old state, in which it changed nothing."""
+
+    @property
+    def node(self) -> str:
+        return self.request.source
+
+    @property
+    def is_read(self) -> bool:
+        return self.request.type == "read"
+
+    @property
+    def value(self) -> Any:
+        """The value that was read or written. None if the key did not exist."""
+        if self.is_read:
+            return self.response.body.get("value")
+        return self.request.body.get("to" if self.request.type == "cas" else "value")
+
+    @property
+    def key_name(self) -> str:
+        return describe_json(self.request.body.get("key"))
+
+    def has_value_of(self, other: _StoreAccess) -> bool:
+        return canonical(self.value) == canonical(other.value)
+
+    def has_more_than(self, other: _StoreAccess, words: Collection[str]) -> bool:
+        """Return whether the value contains one of these words that the other value lacks."""
+        return bool(set(words_in(self.value)).intersection(words).difference(words_in(other.value)))
+
+
+class _Overwrite(NamedTuple):
+    """A node's `read` and `write` of a key, with the change `lost` in between."""
+
+    read: _StoreAccess
+    lost: _StoreAccess
+    write: _StoreAccess
+
+    @property
+    def is_race(self) -> bool:
+        """Whether the writes are from different nodes. A node can know its own last write without reading it."""
+        return self.lost.node != self.write.node
+
+
+class StoreAccesses:
+    """The accesses to each key of each service, in the order in which the service executed them."""
+
+    def __init__(self, traffic: Traffic, clients_overwrite: bool) -> None:
+        self._clients_overwrite = clients_overwrite
+        self._by_key: dict[Hashable, list[_StoreAccess]] = defaultdict(list)
+        self._keys: dict[SentMessage, Hashable] = {}
+        responses = [message for message in traffic.messages if message.source in SERVICE_NAMES]
+        # A change whose request had no `msg_id`, or is not in the trace, may have affected any key.
+        unmatched = {
+            change.source: change.number for change in responses if change.type in _CHANGES and not change.request
+        }
+        recent: dict[Hashable, deque[Hashable]] = defaultdict(lambda: deque(maxlen=_RECENT_VALUES))
+        for response in responses:
+            request = response.request
+            if request and response.number > unmatched.get(response.source, -1) and _is_access(request, response):
+                key = self._keys[request] = response.source, canonical(request.body.get("key"))
+                access = _StoreAccess(request, response)
+                if response.source == _SEQUENTIAL_STORE and not access.is_read:
+                    value = canonical(access.value)
+                    if request.type == "cas" and recent[key] and value == canonical(request.body.get("from")):
+                        continue
+                    access = access._replace(may_be_void=request.type == "write" and value in recent[key])
+                    recent[key].append(value)
+                self._by_key[key].append(access)
+
+    def stale_read(
+        self, messages: Sequence[SentMessage], values: Collection[str], lacking: bool = False
+    ) -> TracedCause | None:
+        """Describe a key's last access among `messages`, if it is a read that missed an acknowledged change.
+
+        With `lacking`, the change must have one of `values` that the read lacks.
+        """
+        for key, request in self._last_requests(messages).items():
+            change = None
+            for access in self._by_key[key]:
+                if not access.is_read:
+                    change = None if access.may_be_void else access
+                elif access.request is request and change and not change.has_value_of(access):
+                    if lacking and not change.has_more_than(access, values):
+                        break
+                    return _describe_stale_read(change, access, values)
+        return None
+
+    def overwrite_of(self, messages: Sequence[SentMessage], values: Collection[str]) -> TracedCause | None:
+        """Describe an overwrite of a change among `messages`. It must remove one of `values`, or be among `messages` too."""
+        overwrites = [overwrite for overwrite in self._overwrites(messages) if overwrite.lost.request in messages]
+        relevant = [overwrite for overwrite in overwrites if overwrite.lost.has_more_than(overwrite.write, values)]
+        relevant += [overwrite for overwrite in overwrites if overwrite.is_race and overwrite.write.request in messages]
+        return _describe_overwrite(relevant[0], values) if relevant else None
+
+    def overwrite_before(self, messages: Sequence[SentMessage]) -> TracedCause | None:
+        """Describe the first overwrite that undid a change of a key that `messages` read."""
+        reads = [message for message in messages if message.type == "read"]
+        for overwrite in self._overwrites(reads):
+            before = overwrite.read.value or None  # a missing key counts as 0
+            is_change = before not in (overwrite.lost.value or None, overwrite.write.value or None)
+            if is_change and overwrite.is_race and overwrite.write.response.time_ns <= reads[-1].time_ns:
+                return _describe_overwrite(overwrite, ())
+        return None
+
+    def _last_requests(self, messages: Sequence[SentMessage]) -> dict[Hashable, SentMessage]:
+        return {self._keys[message]: message for message in messages if message in self._keys}
+
+    def _overwrites(self, messages: Sequence[SentMessage]) -> Iterator[_Overwrite]:
+        """Yield each `write` that replaced a value without having read it, on the keys of `messages`."""
+        if self._clients_overwrite:  # a node that passes on a client's write is right to overwrite
+            return
+        for key in self._last_requests(messages):
+            reads: dict[str, list[_StoreAccess]] = defaultdict(list)
+            change = None
+            for access in self._by_key[key]:
+                if access.is_read:
+                    reads[access.node].append(access)
+                    continue
+                if (
+                    change
+                    and access.request.type == "write"
+                    and not access.may_be_void
+                    and (read := _outdated_read(reads[access.node], change, access))
+                ):
+                    yield _Overwrite(read, change, access)
+                change = None if access.may_be_void else access
+
+
+def _outdated_read(reads: Sequence[_StoreAccess], change: _StoreAccess, write: _StoreAccess) -> _StoreAccess | None:
+    """Return the last of a node's reads before its write, unless one of them had returned the value of `change`."""
+    last = None
+    for read in reversed(reads):
+        if read.response.arrival_ns <= write.request.time_ns:
+            if read.has_value_of(change):
+                return None
+            last = last or read
+            if read.response.number < change.response.number:
+                break
+    return last
+
+
+def _describe_stale_read(change: _StoreAccess, read: _StoreAccess, focus: Collection[str]) -> TracedCause:
+    service = read.request.target
+    returned = "no value" if read.response.type == "error" else describe_json(read.value, focus)
+    summary = (
+        f"{service} returned {returned} for the key {read.key_name} to {read.node} at {seconds(read.response.time_ns)}, "
+        f"although it had acknowledged {change.node}'s change to {describe_json(change.value, focus)} at "
+        f"{seconds(change.response.time_ns)}. Reads from {service} can be stale."
+    )
+    if service == "seq-kv":
+        summary += " To read the latest state, first write a new, unique value to any key."
+    return TracedCause(summary, [*change.request.exchange, *read.request.exchange])
+
+
+def _is_access(request: SentMessage, response: SentMessage) -> bool:
+    if request.type == "read" and response.type == "error":
+        return error_code(response.body) == ErrorCode.KEY_DOES_NOT_EXIST
+    return response.type in ("read_ok", *_CHANGES)
+
+
+def _describe_overwrite(overwrite: _Overwrite, focus: Collection[str]) -> TracedCause:
+    _, lost, write = overwrite
+    has_atomic_cas = write.request.target != _EVENTUAL_STORE
+    advice = "use `cas`, and retry if it fails" if has_atomic_cas else "give each node its own key"
+    summary = (
+        f"{write.node} overwrote the key {write.key_name} in {write.request.target} at {seconds(write.response.time_ns)}, "
+        f"without having read the value {describe_json(lost.value, focus)} that {lost.node} stored at "
+        f"{seconds(lost.response.time_ns)}. A `read` followed by a `write` is not atomic: {advice}."
+    )
+    return TracedCause(summary, [message for access in overwrite for message in access.request.exchange])

@@ -14,7 +14,6 @@ Each module imports only modules that are listed below it.
     hosting       owns the event loop, the processes and the directories, for each clock
     clock_choice  chooses between virtual and real time
     transcript    everything that the programs print, and the first difference between two runs
-    paced_loop    an event loop that keeps pace with the machine's clock
     node_log      a node's standard error
     messages      parses and writes the lines of the protocol
     mistakes      the sentences for a program that breaks the protocol or a limit

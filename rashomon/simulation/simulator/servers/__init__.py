@@ -8,12 +8,10 @@ latency and traces work as they do for built-in protocols. The life cycle of rep
 Each module imports only modules that are listed below it.
 
     run          `simulate_servers`: the setup, the phases and the result
-    startup      describes how far a failed start got
     cluster      the replicas, as faults see them
     statuses     polls the replicas' roles
     clients      the process that runs the user's client class
     host         starts, kills and pauses the programs of replicas, and runs scripts
-    clocks       shifts and measures the clocks of replicas
     disks        the faults of a replica's disk, and the loss of its unsynced writes
     machine      one machine, which runs its programs when their sockets or timers are due
     environment  the variables and private directories of a machine

@@ -19,19 +19,20 @@ from rashomon.harness.engine.monitor import Leaders, record_deaths
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.watched_triggers import triggered_streams
 from rashomon.harness.errors import RunFailed, ServersDidNotStart
+from rashomon.harness.history.operations import grouped
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.death import error_signature, first_error_of
 from rashomon.harness.systems.system import HARNESS
+from rashomon.harness.text import counted
 from rashomon.harness.workloads.client_process import Task
 from rashomon.secrets.redact import redact
-from rashomon.simulation.simulator.event_loop import MILLISECOND, EventLoop
+from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND, EventLoop
 from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.simulation.simulator.servers.clients import OperationSender, Response
 from rashomon.simulation.simulator.servers.cluster import ServerCluster
 from rashomon.simulation.simulator.servers.host import ServerHost
 from rashomon.simulation.simulator.servers.machine import Site
-from rashomon.simulation.simulator.servers.startup import describe_start
 from rashomon.simulation.simulator.servers.statuses import polled
 from rashomon.simulation.simulator.servers.tcp import TcpSocket
 from rashomon.simulation.simulator.simulation import Logs, RunControls, Simulation, SimulationResult
@@ -209,3 +210,27 @@ class _ServerSimulation(Simulation):
             deaths=sum(not death.by_fault for death in deaths),
             handled=sum(machine.stop_count for machine in self._site.machines.values()),
         )
+
+
+def describe_start(cluster: ServerCluster) -> str:
+    """Return a sentence with the stage of each replica. Replicas at the same stage are named together."""
+    names_by_stage = grouped(cluster.replicas, lambda name: _stage(cluster, name))
+    stages = "; ".join(f"{', '.join(names)} {stage}" for stage, names in names_by_stage.items())
+    return f"After {cluster.world.loop.now / SECOND:.0f} s of virtual time, {stages}"
+
+
+def _stage(cluster: ServerCluster, name: str) -> str:
+    replica = cluster.host.replicas[name]
+    if replica.state == "down":
+        return "had exited" if replica.incarnation else "had not been started"
+    if cluster.system.poller.has_responded(name):
+        return "had responded to the client"
+    ports = ", ".join(f"port {port}" for port in cluster.host.listening_ports(name))
+    stage = "had not finished `prepare`" if replica.is_preparing else f"listened on {ports or 'no port'}"
+    if replica.last_output_ns is None:
+        stage += " and had logged nothing"
+    else:
+        stage += f" and had last logged at {replica.last_output_ns / SECOND:.0f} s"
+    if seconds := sum(process.added_delay_ns for process in replica.processes()) // SECOND:
+        stage += f", with threads delayed by {counted(seconds, 'second')} for never waiting"
+    return stage

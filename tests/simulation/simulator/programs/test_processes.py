@@ -19,7 +19,7 @@ from rashomon.harness.clusters.process_ids import find_marked
 from rashomon.harness.history.trace import CompactTrace
 from rashomon.harness.report.trace_file import read_step_file
 from rashomon.simulation.simulator.event_loop import MILLISECOND, SECOND
-from rashomon.simulation.simulator.programs.paced_loop import PacedLoop
+from rashomon.simulation.simulator.programs.hosting import PacedLoop
 from tests.simulation.simulator.programs.support import both_clocks, campaign_of, read_lines, write_program
 
 
