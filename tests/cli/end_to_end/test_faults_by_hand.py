@@ -58,7 +58,7 @@ def states() -> list[str]:
 def local(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """A directory for a local cluster, which is removed afterwards. The containers of other tests are not visible."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(detached_kinds, "_directories_of_containers", list)
+    monkeypatch.setattr(detached_kinds, "_directories_of_containers", lambda of_any_project=False: [])
     yield
     started = list(records())
     rashomon("down --cluster local")

@@ -30,7 +30,7 @@ Start = Callable[[str], ClusterRecord]
 def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     """Return a function that changes to the named directory and starts a fake cluster there: an idle process with a log."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    monkeypatch.setattr(detached_kinds, "_directories_of_containers", list)
+    monkeypatch.setattr(detached_kinds, "_directories_of_containers", lambda of_any_project=False: [])
     monkeypatch.setattr(detached_kinds.DetachedContainers, "proxy_server", lambda self, record: None)
     processes = []
 
@@ -172,7 +172,7 @@ def test_containers_of_another_compose_file_are_named_and_left_alone(
     monkeypatch.setattr(
         detached_kinds, "_find_containers", lambda: [DetachedReplica(place, "http://127.0.0.1:1", "down")]
     )
-    monkeypatch.setattr(detached_kinds, "_directories_of_containers", lambda: [str(directory)])
+    monkeypatch.setattr(detached_kinds, "_directories_of_containers", lambda of_any_project=False: [str(directory)])
     monkeypatch.setattr(containers, "remove_containers", lambda: removed.append("n1") or "removed")
     for command in ("status", "down"):
         result = rashomon(command)

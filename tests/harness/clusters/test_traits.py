@@ -7,9 +7,11 @@ from typing import get_args
 
 import pytest
 
+from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.defaults import workload_options
 from rashomon.harness.clusters.capabilities import uses_network_namespaces
+from rashomon.harness.clusters.detached.commands import up
 from rashomon.harness.clusters.detached.kinds import DETACHED_KINDS
 from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.spec.run import Named, RunSpec
@@ -54,4 +56,10 @@ def test_only_a_system_with_a_client_interface_changes_the_workload() -> None:
 def test_the_system_chooses_the_cluster_that_is_left_running() -> None:
     assert MinimalSystem().detached_cluster(None, None) == ("docker", 5)
     assert MinimalSystem().detached_cluster("local", 2) == ("local", 2)
-    assert make_system(str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml")).detached_cluster("docker", None) == ("local", 3)
+    assert make_system(str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml")).detached_cluster(None, None) == ("local", 3)
+
+
+def test_docker_never_stands_for_local_processes() -> None:
+    name = str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml")
+    with pytest.raises(ClusterError, match="cannot run on a docker cluster: add --cluster local"):
+        up(*make_system(name).detached_cluster("docker", None), name)
