@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import permutations, product, starmap
-from typing import Any, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple, Self
 
-from rashomon.faults.cluster import CLIENT, ClusterError, Condition, Link, Mode, Streams
+from pydantic import Field, model_validator
+
+from rashomon.faults.cluster import CLIENT, Cluster, ClusterError, Condition, Link, Mode, Streams
 from rashomon.faults.context import FaultContext
 from rashomon.faults.directions import affected_streams, data_streams, stream_details
-from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
-from rashomon.faults.link_ends import NO_CONNECTIONS, ONLY_CLIENT_LINKS, ends_problem, links_between_ends
+from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection, RunContext
+from rashomon.faults.link_ends import NO_CONNECTIONS, ONLY_CLIENT_LINKS, LinkEnds, ends_problem, links_between_ends
 from rashomon.faults.links import links_of, missing_links, one_replica_advice
-from rashomon.faults.partition_options import PartitionOptions
 from rashomon.faults.probing import (
     ExpectedPing,
     expect_failure,
@@ -22,9 +23,15 @@ from rashomon.faults.probing import (
     measure_healed_links,
     measure_links,
 )
-from rashomon.faults.services import every_link, services_of
-from rashomon.faults.sides import choose_sides, sides_problem
-from rashomon.faults.targets import choose_targets, named_containers, target_problem, with_roles, without_routers
+from rashomon.faults.services import ServiceMap, every_link, services_of, targets_of
+from rashomon.faults.targets import (
+    TARGET_DESCRIPTION,
+    choose_targets,
+    named_containers,
+    target_problem,
+    with_roles,
+    without_routers,
+)
 from rashomon.faults.traits import FaultTraits, MinorityState, OptionsByName, TargetIsolation
 
 Groups = Sequence[Sequence[str]]
@@ -34,6 +41,12 @@ SHAPES_WITH_TARGET = ("isolate", "one-way", "partial", "clients")
 _DIRECTIONS = ("outgoing", "incoming")
 _SHAPES_WITH_SIDES = ("halves", "random-halves", "minority-third", "isolate", "sides")
 _SHAPES_FOR_SERVICES = ("isolate", "one-way", "clients")
+
+Shape = Literal[
+    "halves", "random-halves", "minority-third", "isolate", "bridge", "ring", "one-way", "partial", "clients", "sides"
+]
+
+Sides = Sequence[Sequence[str]]
 
 
 def links_between(groups: Groups) -> set[Link]:
@@ -152,6 +165,62 @@ class PartitionIsolation(TargetIsolation):
         if fixed_options["shape"] == "one-way":
             return ("deaf",) if fixed_options.get("direction") == "incoming" else ("mute",)
         return ("isolated",) if fixed_options["shape"] in _SHAPES_WITH_SIDES else ()
+
+
+class _ShapeOptions(FaultOptions):
+    shape: Shape = Field(
+        default="random-halves",
+        description="the shape of the network partition: `halves` or `random-halves` (two sides whose sizes differ by at "
+        "most one), `minority-third` (less than a third is cut off), `isolate` (the target is cut off), `bridge` (two "
+        "halves joined by one replica), `ring` (overlapping majorities), `one-way` (asymmetric), `partial` (random links "
+        "around the target), `clients` (clients cannot reach the target), or `sides` (see that option). If it is left out, "
+        "`target` implies `isolate`, and `direction` implies `one-way`",
+    )
+    sides: list[Annotated[list[str], Field(min_length=1)]] = Field(
+        default=[],
+        description="the sides of the partition, such as `[[leader, n2]]`; each is a list of targets, and everything else "
+        "forms the last side",
+    )
+    target: str = Field(
+        default="one", description=f"for the shapes `isolate`, `one-way`, `partial` and `clients`, {TARGET_DESCRIPTION}"
+    )
+    direction: Literal["outgoing", "incoming"] = Field(
+        default="outgoing",
+        description="for the shape `one-way`, whether the target's `outgoing` or `incoming` links are cut",
+    )
+    block: Literal["drop", "refuse"] = Field(
+        default="drop",
+        description="how links are cut: `drop` silently discards data, so senders time out; `refuse` makes "
+        "connections fail immediately",
+    )
+    clients: bool = Field(
+        default=False,
+        description="for the shapes `halves`, `random-halves`, `minority-third` and `isolate`, whether clients are also "
+        "cut off from the smaller side (the first half if they are equal) or from the isolated replicas; with `sides`, "
+        "whether they reach only the last side",
+    )
+
+
+class PartitionOptions(LinkEnds, _ShapeOptions):
+    """The options that select the cut links: a shape, named sides, or the two ends of the links."""
+
+    omitted_if_empty = (*LinkEnds.omitted_if_empty, "sides")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _sides_are_lists(cls, options: Any) -> Any:
+        sides = options.get("sides", []) if isinstance(options, dict) else []
+        if not isinstance(sides, list) or not all(isinstance(side, list) for side in sides):
+            raise ValueError("`sides` is a list of lists, as in `sides: [[leader, n2]]`")
+        return options
+
+    @model_validator(mode="after")
+    def _sides_stand_alone(self) -> Self:
+        if self.shape == "sides" and not self.sides:
+            raise ValueError("the shape `sides` needs the option `sides`, as in `sides: [[leader, n2]]`")
+        if self.sides and (self.shape != "sides" or self.has_ends):
+            raise ValueError("`sides` selects the links by itself: remove `shape`, `from` and `to`")
+        return self
 
 
 class Partition(Fault):
@@ -462,3 +531,64 @@ def _partial_cut(targets: Sequence[str], replicas: Sequence[str], rng: random.Ra
 
 def _names(group: Iterable[str], replicas: Sequence[str]) -> str:
     return " ".join(sorted(group, key=replicas.index))
+
+
+class ChosenSides(NamedTuple):
+    """The sides of one injection."""
+
+    groups: list[list[str]]
+    """The replicas and containers of each side. No side is empty, and the remaining side comes last."""
+    note: str
+    """An optional remark about how roles were resolved."""
+
+
+def sides_problem(sides: Sides, run: RunContext) -> str | None:
+    """Return an error message if the sides name something unknown or cannot divide the cluster, and None otherwise."""
+    side_by_member: dict[str, int] = {}
+    for number, side in enumerate(sides):
+        for name in side:
+            if problem := target_problem(name, run):
+                return problem
+            for member in _fixed_members(name, run.replicas, run.parts, run.services):
+                if side_by_member.setdefault(member, number) != number:
+                    return f"{member} is on two sides: name it only once"
+    if len(sides) == 1 and len(side_by_member) == len(run.replicas) + len(run.services.others):
+        return "everything is on the same side: leave out what belongs on the other side"
+    return None
+
+
+def choose_sides(sides: Sides, cluster: Cluster, rng: random.Random) -> ChosenSides:
+    """Resolve the sides to replicas and containers. Raises `ClusterError` if everything ends up on one side.
+
+    Names are placed first. Roles and keywords then choose among the rest, so `[[leader], [n2]]` leaves n2 on the second side
+    even if n2 is the leader.
+    """
+    parts = {replica: cluster.part(replica) for replica in cluster.replicas}
+    side_by_member: dict[str, int] = {}
+    choices = []
+    for number, side in enumerate(sides):
+        for name in side:
+            members = _fixed_members(name, cluster.replicas, parts, services_of(cluster))
+            side_by_member |= dict.fromkeys(members, number)
+            if not members:
+                choices.append((number, name))
+    notes = []
+    for number, name in choices:
+        chosen = choose_targets(name, cluster, rng, taken=side_by_member)
+        notes.append(chosen.note)
+        for member in chosen.replicas:
+            if side_by_member.setdefault(member, number) != number:
+                notes.append(f"{name} is {member}, which is already on another side")
+    groups: list[list[str]] = [[] for _ in range(len(sides) + 1)]
+    for member in targets_of(cluster):
+        groups[side_by_member.get(member, len(sides))].append(member)
+    groups = [group for group in groups if group]
+    if len(groups) < 2:
+        raise ClusterError("`sides` puts everything on the same side at this moment")
+    return ChosenSides(groups, "; ".join(filter(None, notes)))
+
+
+def _fixed_members(name: str, replicas: Sequence[str], parts: Mapping[str, str], services: ServiceMap) -> Sequence[str]:
+    """Return everything that a replica, a service, a part or `all` covers. Empty if `name` needs a choice, as a role does."""
+    matching = [replica for replica in replicas if name in (replica, parts.get(replica), "all")]
+    return services.resolve(name) or matching

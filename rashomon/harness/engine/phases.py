@@ -19,41 +19,46 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, nullcontext
+from contextlib import ExitStack, closing, nullcontext
 from functools import partial
-from typing import ClassVar, Protocol, cast
+from itertools import starmap
+from typing import Any, ClassVar, Protocol, cast
 
 from rashomon.faults.fault import RunContext
 from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
+from rashomon.harness.checkers.run.downtime import Span
 from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, observation
+from rashomon.harness.checkers.run.machine_delays import delays_event
 from rashomon.harness.checkers.run.unusable_operations import UnusableOperation, find_unusable_operation
 from rashomon.harness.engine.addressing import recorder_of_clients
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.cut_off_reads import CutOffReads, aims_reads
-from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.maintenance import Maintenance
 from rashomon.harness.engine.monitor import LinkPings, role_of
 from rashomon.harness.engine.nemesis import Nemesis, WatchTrigger
 from rashomon.harness.engine.opening import Opening, has_default_schedule
 from rashomon.harness.engine.phase_inputs import PhaseControls, PhaseEnvironment
-from rashomon.harness.engine.recent_writes import DirectCluster, RecentWrites
 from rashomon.harness.engine.recovery.after_healing import RecoveryReads, checks_each_recovery
 from rashomon.harness.engine.recovery.evidence import VerifiedFinalReads
 from rashomon.harness.engine.recovery.final_reads import PatientFinalReads
 from rashomon.harness.engine.recovery.replicas import ReplicaRecovery
 from rashomon.harness.engine.recovery.stall_doubts import doubt_about_clients
 from rashomon.harness.engine.required_operations import RequiredOperations
+from rashomon.harness.engine.runtime import History
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.engine.script_steps import ScriptSteps
 from rashomon.harness.errors import NOTICES, BadInput, RunFailed
 from rashomon.harness.history.counts import DEQUEUE, ENQUEUE
-from rashomon.harness.history.events import FINAL_READS, WORK_OVER
+from rashomon.harness.history.events import FINAL_READS, WORK_OVER, Event
+from rashomon.harness.history.functions import DELETE
+from rashomon.harness.history.tracers import tracers_in
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import system_of
+from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.system import WEAK_MODELS
-from rashomon.harness.workloads.client_process import OperationKind
-from rashomon.harness.workloads.workload import Workload
+from rashomon.harness.workloads.client_process import OperationKind, Task, Wait
+from rashomon.harness.workloads.workload import Workload, operation_of, read_of, written_keys
 
 _log = logging.getLogger(__name__)
 
@@ -66,6 +71,13 @@ _POWER_SECONDS = 90.0
 """Extra time for healing when an external system loses power, because its files have to be rolled back first."""
 _TRACED_GRACE_FACTOR, _MAX_TRACED_GRACE_SECONDS = 3, 60.0
 """Tracing slows down recovery. A stall is then a violation only if it lasts this much beyond `recovery_seconds`."""
+
+_STEP_NS = 10_000_000
+_MIN_DELAY_NS = 10_000_000  # shorter delays are normal, because Python switches between threads every 5 ms
+_SPANS_PER_EVENT = 100
+
+_KEYS = 16
+_TIMEOUT_SECONDS = 2.0
 
 
 class ProgressDisplay(Protocol):
@@ -563,3 +575,65 @@ def show_phase(progress: ProgressDisplay | None, phase: str) -> None:
         progress.phase(phase)
     except Exception:
         _log.exception("the progress display failed")
+
+
+def watch_machine(history: History) -> Task[None]:
+    """Sleep in short steps until the task is stopped, and record in the history each time that it woke up late."""
+    spans: list[Span] = []
+    is_stopped, now = False, history.now()
+    while not is_stopped:
+        due = now + _STEP_NS
+        is_stopped = yield Wait(_STEP_NS / 1e9)
+        now = history.now()
+        if now - due >= _MIN_DELAY_NS:
+            spans.append((due, now))
+        if spans and (is_stopped or len(spans) == _SPANS_PER_EVENT):
+            history.append(delays_event(spans))
+            spans = []
+
+
+class DirectCluster(Protocol):
+    def connect_directly(self, timeout_seconds: float) -> Connections:
+        """Return connections that also reach the replicas which get no clients."""
+
+
+class RecentWrites:
+    """Implements `rashomon.harness.clusters.promotions.ReadWrites`."""
+
+    def __init__(self, cluster: DirectCluster, workload: Workload, history: History) -> None:
+        self._cluster = cluster
+        self._workload = workload
+        self._history = history
+        acknowledged = (change for change in reversed(self._changes()) if change["type"] == "ok")
+        keys = dict.fromkeys(key for change in acknowledged for key in written_keys(operation_of(change)))
+        reads = {key: read_of(workload, key) for key in list(keys)[:_KEYS]}
+        self._read_by_key = {key: read for key, read in reads.items() if read}
+
+    def __call__(self, replicas: Sequence[str]) -> list[list[int]] | None:
+        results: list[dict[str, Any]] = []
+        with closing(self._cluster.connect_directly(_TIMEOUT_SECONDS)) as connections:
+            for replica in replicas:
+                results.append({})
+                for number, (key, read) in enumerate(self._read_by_key.items()):
+                    outcome = connections.send(replica, read, RequestId("operator", number))
+                    if outcome.type != "ok":
+                        return None
+                    results[-1][key] = outcome.result
+        # Concurrent changes take effect in about the order of their acknowledgments, so the last event of each counts.
+        changes = self._changes()
+        index_by_tracer = {tracer: event["index"] for event in changes for tracer in tracers_in(event["value"])}
+        index_by_deleted_key = {event["key"]: event["index"] for event in changes if event["f"] == DELETE}
+
+        def position(key: str, result: Any) -> int:
+            if result is None:
+                return int(index_by_deleted_key.get(key, 0))
+            return max((index_by_tracer.get(tracer, 0) for tracer in tracers_in(result)), default=0)
+
+        positions = [list(starmap(position, result_by_key.items())) for result_by_key in results]
+        return positions if index_by_tracer and self._read_by_key else None
+
+    def _changes(self) -> list[Event]:
+        """Return the recent invocations and acknowledgments of changes."""
+        events = (event for event in self._history.recent() if isinstance(event["process"], int))
+        changes = (event for event in events if not self._workload.is_read(operation_of(event)))
+        return [event for event in changes if event["type"] in ("invoke", "ok")]

@@ -10,5 +10,5 @@ Design decisions:
 **A saved search is data, and is recognized by content.** CI restores results into a fresh checkout, so paths and
 modification times mean nothing (`explore/saved_searches.py`). Failed seeds are collected from all earlier searches,
 whatever the files were then, because they are most useful right after the code has changed. A saved real run is rebuilt
-from the user's own campaign (`explore/real/saved_choices.py`), so a state file cannot name code.
+from the user's own campaign (`explore/real/resume.py`), so a state file cannot name code.
 """

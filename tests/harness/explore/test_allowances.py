@@ -13,8 +13,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.allowances import combine_allowances, needed_allowances
 from rashomon.harness.explore.real.choice import Allowances
 from rashomon.harness.explore.real.consistency import table_of_search
-from rashomon.harness.explore.real.resume import new_state
-from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.resume import fit_choice, new_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.subject import Subject, load_entry

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rashomon.harness.explore.real.playbook import POINT_RUNS
-from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.resume import fit_choice
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import Learned, PointProgress, SavedTrigger, SearchState
 from rashomon.harness.explore.real.subject import Subject, load_entry

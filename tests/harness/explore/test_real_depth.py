@@ -11,7 +11,7 @@ from pydantic import TypeAdapter
 from rashomon.cli.output.real_coverage import describe_changed_values, describe_left_out
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.outcomes import is_overwhelmed
-from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.resume import fit_choice
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING, Acceptance, learn_acceptance
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads.value_kinds import value_of_kind

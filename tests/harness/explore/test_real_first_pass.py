@@ -14,8 +14,7 @@ from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import PATTERNS
-from rashomon.harness.explore.real.resume import STATE, find_resumption
-from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.resume import STATE, find_resumption, fit_choice
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from tests.harness.explore.test_real_search import (  # noqa: F401
     DUMP,

@@ -6,7 +6,7 @@ import pytest
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.candidates import smaller_versions
-from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.resume import fit_choice
 from tests.harness.explore.test_real_search import can_lose_power, describe, search_of  # noqa: F401
 
 pytestmark = pytest.mark.slow

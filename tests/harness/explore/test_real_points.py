@@ -15,7 +15,7 @@ from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_suspects import suspects_of
-from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.resume import fit_choice
 from rashomon.harness.explore.real.state import EarlierFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.point_coverage import PointCoverage

@@ -16,7 +16,7 @@ from rashomon.cli import explore_real
 from rashomon.cli.main import main
 from rashomon.harness.explore.real import runner
 from rashomon.harness.explore.real.candidates import smaller_versions
-from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.resume import fit_choice
 from rashomon.harness.explore.real.state import Version
 from rashomon.harness.explore.saved_searches import digest_file, digest_settings
 from rashomon.harness.files import locked

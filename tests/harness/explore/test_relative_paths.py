@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rashomon.harness.campaign.locate import locate_system, locate_systems
-from rashomon.harness.explore.real.relative_paths import relative_system
+from rashomon.harness.explore.real.resume import relative_system
 
 SAVED = "results/shop/1-explore"
 

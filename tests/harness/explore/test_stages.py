@@ -12,7 +12,7 @@ from rashomon.harness.checkers.run.calls import read_calls
 from rashomon.harness.checkers.run.downtime import leader_outages
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.engine.scenario import planned_injections
-from rashomon.harness.explore.real.saved_choices import fit_choice
+from rashomon.harness.explore.real.resume import fit_choice
 from rashomon.harness.explore.real.stages import single_stages
 from rashomon.harness.history.faults import find_injections
 from tests.harness.explore.test_real_search import (  # noqa: F401

@@ -2,12 +2,18 @@
 
 results/<campaign>/<time>-explore/explore-real.json     the `SearchState`, from which the next invocation resumes
 results/<campaign>/<time>-explore/finding-1.yaml        a campaign that reproduces the first finding
+
+This module also fits the runs of a saved search to the campaign as it is today.
+
+A state file may come from another checkout or from someone else, and the name or an option of a workload or fault can run
+code. So a saved run keeps only what a search of the user's own campaign could have chosen.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import shutil
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -18,25 +24,37 @@ from typing import Any
 
 import yaml
 
+from rashomon.harness.campaign.defaults import SINGLE_WRITE
 from rashomon.harness.campaign.load import SEARCH_STATE
 from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.database_url import parse_url
 from rashomon.harness.explore.real.accepted import is_accepted
-from rashomon.harness.explore.real.choice import RunChoice, split_named
+from rashomon.harness.explore.real.choice import (
+    BALLAST_MIB,
+    PARTIAL_WRITES,
+    Allowances,
+    FaultItem,
+    RunChoice,
+    schedule_of,
+    split_named,
+)
 from rashomon.harness.explore.real.earlier_formats import (
     FINGERPRINT_MISMATCH,
+    FORMER_WORKLOAD_OPTIONS,
     add_missing_damage,
     add_takeovers,
     has_guessed_program_changed,
     read_state,
 )
 from rashomon.harness.explore.real.loaded_files import changed_files, directory_to_observe
+from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
+from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, MILD_LATENCY, OPTIONAL_PATTERNS, PROMOTIONS
+from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
 from rashomon.harness.explore.real.programs import digest_programs
-from rashomon.harness.explore.real.relative_paths import relative_system
-from rashomon.harness.explore.real.saved_choices import fit_choice
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.sightings import DamageSighting
 from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, Run, SearchState, Version
-from rashomon.harness.explore.real.subject import Subject, why_impossible
+from rashomon.harness.explore.real.subject import Subject, named, why_impossible
 from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.explore.saved_searches import (
     SETTINGS,
@@ -49,8 +67,10 @@ from rashomon.harness.explore.saved_searches import (
     write_search_file,
 )
 from rashomon.harness.files import is_locked
+from rashomon.harness.history.flow_trials import FLOWS
+from rashomon.harness.history.functions import DELETE
 from rashomon.harness.runs.directories import campaign_directory, recordings_of, referenced_files
-from rashomon.harness.sources import files_of_system, hash_command, short_name
+from rashomon.harness.sources import files_of_system, hash_command, short_name, source_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 
 MAX_REGRESSIONS = 5
@@ -58,6 +78,12 @@ MAX_REGRESSIONS = 5
 _BUILT_IN = "built-in"
 """Replaces the digest of a built-in system's file, which may change with Rashomon's version without ending a search."""
 STATE = SEARCH_STATE
+
+_ADDED_OPTIONS = {DELETE: 1, SINGLE_WRITE: 1}
+_CHOSEN_OPTIONS = {**_ADDED_OPTIONS, "mixed_keys": True, "cas": 0, **FORMER_WORKLOAD_OPTIONS}
+"""The workload options that a search sets."""
+_SCHEDULE_KEYS = {"every_seconds", "first_seconds", "at_seconds", "trigger"}
+_CHOSEN_KEYS = {*_SCHEDULE_KEYS, "for_seconds", "weight", "target"}
 
 
 @dataclass
@@ -373,3 +399,163 @@ def _seeds_to_repeat(finding: RealFinding, first_seed: int) -> list[int]:
     if not (finding.changes and seeds):  # a reduced run has never been tried with the first seed
         seeds.insert(0, first_seed)
     return (seeds * 2)[: 1 if 0 < best.tried == len(best.showed) else 2]
+
+
+def relative_system(system: str | dict[str, Any], directory: Path) -> Any:
+    """Return the value of `systems` for a campaign in `directory`. This is the inverse of `locate_systems`."""
+    ((name, stated),) = system.items() if isinstance(system, dict) else [(system, None)]
+    options: dict[str, Any] = dict(stated or {})
+    source = source_of(name)
+    if description := source.copied_file:
+        is_builtin = description.parent.resolve() == BUILTIN_SYSTEMS_DIRECTORY
+        name = description.stem if is_builtin else _within_project(description, directory)
+    elif name.startswith("sqlite:"):
+        url = parse_url(name)
+        name = str(replace(url, database=_within_project(Path(url.database), directory)))
+    elif source.command(options):
+        program = Path(options["bin"]).name
+        options["bin"] = (
+            program if shutil.which(program) == options["bin"] else _relative_word(options["bin"], directory)
+        )
+        if "args" in options:
+            options["args"] = [_relative_word(word, directory) for word in options["args"]]
+    return named(name, options)
+
+
+def _relative_word(word: Any, directory: Path) -> Any:
+    """Make a word of a command relative if it names a file of the project."""
+    if not (isinstance(word, str) and word.startswith("/") and os.access(word, os.F_OK)):
+        return word
+    return _within_project(Path(word), directory)
+
+
+def _within_project(path: Path, directory: Path) -> str:
+    """Return a path relative to `directory`, which is `PROJECT/results/CAMPAIGN/SEARCH` by default.
+
+    A path outside the project, its repository and the current directory stays absolute, because it does not move with them.
+    """
+    parents = directory.resolve().parents
+    projects = [
+        *parents[:3],
+        *(parent for parent in parents if parent == Path.cwd() or os.access(parent / ".git", os.F_OK)),
+    ]
+    is_inside = any(path.is_relative_to(project) for project in projects if project != parents[-1])
+    return os.path.relpath(path, directory.resolve()) if is_inside else str(path)
+
+
+def fit_choice(saved: RunChoice, subject: Subject, has_campaign_changed: bool = False) -> RunChoice | None:
+    """Return a saved run as a run of `subject`, or None if a search of `subject` could not have chosen such a run.
+
+    If the campaign has changed, the run's faults must still be permitted, or else they could cause a false alarm.
+    """
+    try:
+        return _fit(saved, subject, has_campaign_changed)
+    except (AttributeError, LookupError, TypeError, ValueError):  # the run has an unexpected structure or choice
+        return None
+
+
+def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunChoice:
+    if saved.workload == FLOWS:  # its options only select what the user wrote
+        faults = subject.step_faults(saved.workload_options) if saved.faults else []
+        if saved.faults and not faults:
+            raise ValueError("the campaign does not allow faults at the steps of a flow")
+        return subject.with_flow(saved.workload_options, saved.seed, faults)
+    allowances = Allowances(synced_setup=saved.allowances.synced_setup) if has_campaign_changed else saved.allowances
+    subject = subject.allowing(allowances)
+    faults = [_fault(item, subject, has_campaign_changed) for item in saved.faults]
+    if has_campaign_changed and not saved.has_steps and not subject.can_overlap(_kinds_that_may_overlap(faults)):
+        raise ValueError("the campaign does not combine these faults")
+    are_own_faults = not has_campaign_changed or _plain(faults) in _plain([*subject.campaign_faults.values()])
+    options = saved.system_options
+    randomized = {name: value for name, value in options.items() if value in subject.explore.options.get(name, ())}
+    lowered = {name: value for name, value in subject.search_options.items() if name in options}
+    sizes = [*subject.replicas, *([1] if subject.can_be_alone else [])]
+    if saved.has_limits:  # such a run has the size that the campaign states
+        sizes.append(subject.entry.get("replicas") or subject.cases[0].replicas)
+    load = replace(saved.load, resend=saved.load.resend and subject.has_request_ids).updated(subject.stated_clients)
+    return RunChoice(
+        system=subject.short_name,
+        system_options={**lowered, **randomized, **subject.system_options},
+        workload=saved.workload,
+        workload_options=_workload_options(saved.workload, saved.workload_options, subject),
+        replicas=saved.replicas if saved.replicas in sizes else sizes[0],
+        load=replace(load, concurrency=min(load.concurrency, saved.load.concurrency)),
+        seconds=min(saved.seconds, subject.max_seconds),
+        seed=saved.seed,
+        recovery_seconds=None if "recovery_seconds" in subject.fixed_keys else saved.recovery_seconds,
+        faults=faults,
+        faults_name=saved.faults_name,
+        stages=saved.stages if all("at_seconds" in schedule_of(item) for item in faults) else [],
+        network=saved.network if saved.network in subject.networks else None,
+        skips_idle_time=subject.entry.get("skip_idle_time", saved.skips_idle_time),
+        has_maintenance=saved.has_maintenance and subject.allows_maintenance,
+        has_limits=saved.has_limits and bool(subject.require) and are_own_faults,
+        allowances=allowances,
+        is_value_test=saved.is_value_test and not faults,
+    )
+
+
+def _kinds_that_may_overlap(faults: list[FaultItem]) -> list[str]:
+    """Return the kinds of a run's faults. Scheduled faults of the same kind count once, because they follow each other."""
+    named_faults = [split_named(item) for item in faults if "mix" not in item]
+    scheduled = {name for name, options in named_faults if "trigger" not in options}
+    return [*scheduled, *(name for name, options in named_faults if "trigger" in options)]
+
+
+def _workload_options(name: str, options: dict[str, Any], subject: Subject) -> dict[str, Any]:
+    stated = subject.workloads[name]
+    matching = [choice for choice in stated if all(options.get(key) == value for key, value in _plain(choice).items())]
+    chosen = {key: value for key, value in _CHOSEN_OPTIONS.items() if key in options and options[key] == value}
+    if "value_kinds" in options and all(map(VALUE_OPTIONS.isdisjoint, stated)):
+        chosen["value_kinds"] = options["value_kinds"]
+    if BALLAST_MIB in options and not any(BALLAST_MIB in choice for choice in stated):
+        if options[BALLAST_MIB] > subject.explore.ballast_mib:
+            raise ValueError("the campaign does not allow so much ballast")
+        chosen[BALLAST_MIB] = options[BALLAST_MIB]
+    closest = next((choice for choice in matching if options == _plain({**chosen, **choice})), (matching or stated)[0])
+    added = subject.added_options(name, closest)
+    chosen = {key: value for key, value in chosen.items() if key not in _ADDED_OPTIONS or key in added}
+    if added and options.get(SINGLE_WRITE) == MANY_SINGLE_WRITES:
+        chosen[SINGLE_WRITE] = MANY_SINGLE_WRITES
+    if not KEY_OPTIONS.isdisjoint(closest):
+        chosen.pop("mixed_keys", None)
+    return {**chosen, **closest}
+
+
+def _fault(item: FaultItem, subject: Subject, must_be_allowed: bool) -> FaultItem:
+    if "mix" in item:
+        schedule = {key: value for key, value in item.items() if key in _SCHEDULE_KEYS}
+        return {"mix": [_fault(choice, subject, must_be_allowed) for choice in item["mix"]], **schedule}
+    name, options = split_named(item)
+    is_declared = any(PARTIAL_WRITES in stated for stated in subject.declared_options(name))
+    if PARTIAL_WRITES in options and not (is_declared or subject.explore.partial_writes):
+        raise ValueError("the campaign does not allow partly written files")
+    # The description's `survives` may restrict a fault, and may have changed although the campaign has not.
+    must_be_allowed = must_be_allowed or ("faults" not in subject.entry and bool(subject.declared_options(name)))
+    allowed = subject.allowed(name, options) if must_be_allowed else {name: options}
+    if allowed is None or not (name in DEFAULT_FAULTS or _has_own_options(name, allowed[name], subject)):
+        raise ValueError("the campaign does not allow this fault")
+    return allowed
+
+
+def _has_own_options(fault: str, options: dict[str, Any], subject: Subject) -> bool:
+    """Return whether the campaign allows a fault, and all its options come from the user or from the playbook.
+
+    Other options cannot be trusted, because an option may be a script, or the version of a program to start.
+    """
+    patterns = (OPTIONAL_PATTERNS | PROMOTIONS | MILD_LATENCY).values()
+    stages = [stage for pattern in patterns for stage in (pattern.faults, *pattern.afterwards)]
+    chosen = [stage.get(fault, {}) for stage in stages]
+    declared = subject.declared_options(fault)
+    if not declared and any(fault in stage for stage in stages) and subject.allowed(fault, {}):
+        declared = [{}]
+    saved = {key: value for key, value in options.items() if key not in _CHOSEN_KEYS}
+    return any(
+        _plain(saved).items() <= _plain({**from_playbook, **stated}).items()
+        for stated in declared
+        for from_playbook in chosen
+    )
+
+
+def _plain(value: Any) -> Any:
+    return json.loads(json.dumps(value))

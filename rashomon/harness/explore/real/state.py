@@ -76,7 +76,7 @@ class Learned(BaseModel):
     measured: Measured | None = None
     """From the description, or from the start of the search. Earlier versions did not store it."""
     failover_seconds: float | None = Field(default=None, ge=0, le=1e9)
-    """The failover that faults wait for: the measured one, unless `waits.py` has corrected it. 0 if none comes."""
+    """The failover that faults wait for: the measured one, unless `search.py` has corrected it. 0 if none comes."""
     restart_seconds: float = Field(default=0.0, ge=0, le=1e9)
     needs_settling: bool = False
     """Whether a new cluster has not failed over although the measured one did, as if new members had no vote at first."""
