@@ -5,7 +5,7 @@
     command_lines.py  the places of secrets in commands, and in the statements and configurations within them
     known.py          a set of known values, with their spellings
     redact.py         the secrets that this process knows, and the functions that hide them
-    log_search.py     finds the few lines of a log that have to be parsed
+    log_search.py     finds the secrets in a block of a log, and the few lines that have to be parsed
     set_up.py         learns the secrets of a description and of the files that it names
     variables.py      replaces the secrets in shell commands by variables
 

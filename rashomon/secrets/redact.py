@@ -19,7 +19,7 @@ from typing import IO, BinaryIO, NamedTuple
 from rashomon.secrets.known import MIN_SECRET_LENGTH, KnownSecrets, spellings
 from rashomon.secrets.log_search import LogSearch
 from rashomon.secrets.names import can_be_secret, is_secret_name
-from rashomon.secrets.text import HIDDEN, hide_spans, places_in_text
+from rashomon.secrets.text import HIDDEN, hide_spans, merged, occurrences, places_in_text
 
 _MALFORMED_URL = re.compile(
     r"(\b[a-z][\w+]*:/+[^\s/:\[]*:)(?!(?:\d+|PORT)\b[^\s@]*\s)(?:(?!\s\S*://).)*@", re.IGNORECASE
@@ -194,10 +194,7 @@ def replace_known(text: str, replacement: Callable[[str], str]) -> str:
 
 def _known_spans(text: str) -> Iterator[tuple[int, int]]:
     yield from known_secrets().spans(text)
-    for secret in _issued_like(text):
-        start = -1
-        while (start := text.find(secret, start + 1)) >= 0:
-            yield start, start + len(secret)
+    yield from occurrences(_issued_like(text), text)
 
 
 def _issued_like(text: str) -> list[str]:
@@ -238,18 +235,22 @@ def _redact_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
     search = LogSearch(known_secrets(), learned_secrets().issued)
     is_harmless = lru_cache(_MAX_SHAPES)(lambda shape: _redact_line(shape) == shape)
     for block in blocks:
-        with_known = search.lines_with_known_secrets(block)
+        to_parse = search.lines_to_parse(block)
+        spans, lines = search.places(block) if search.may_have_places(block) else ([], set())
         shapes: set[bytes] = set()
-        copied = 0
-        for start in sorted(with_known | search.lines_with_places(block)):
+        edits = {start: (end, HIDDEN.encode()) for start, end in merged([*spans, *search.known_spans(block)])}
+        for start in to_parse | lines:
             line = block[start : block.find(b"\n", start) + 1 or None]
             shape = search.shape(line)
             is_repeated = shape in shapes  # otherwise, parsing the shape would only double the work
             shapes.add(shape)
-            if start in with_known or not (is_repeated and is_harmless(shape)):
-                yield block[copied:start]
-                yield _redact_line(line)
-                copied = start + len(line)
+            if start in to_parse or not (is_repeated and is_harmless(shape)):
+                edits[start] = start + len(line), _redact_line(line)
+        copied = 0
+        for start, (end, replacement) in sorted(edits.items()):
+            if start >= copied:  # a parsed line replaces the spans within it
+                yield block[copied:start] + replacement
+                copied = end
         yield block[copied:]
 
 

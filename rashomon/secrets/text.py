@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import NamedTuple
+from typing import AnyStr, NamedTuple
 
 from rashomon.secrets.names import NAME_PART, VARIABLE, can_be_secret, is_password_name, is_secret_name
 
@@ -14,6 +14,8 @@ QUOTED = r"""(?:\\?'((?:[^'\n]|'')*?)\\?'(?!')|\\"([^"\n]*?)\\"|"((?:\\.|[^"\\\n
 """Matches a string, also within another string. The last group that has matched is its content."""
 ARRAY = re.compile(r"""(?<![\w$-])(\w+)\+?=\(((?:'[^']*'|"(?:\\.|[^"\\])*"|\([^()]*\)|[^()'"])*+)\)(?!\w)""")
 """Matches the assignment of an array in bash: its name and its elements."""
+AFTER_BEARER = r" +(?![a-z]{1,8}\b(?![-.]\w))([\w.~+/=-]++)"
+"""Matches the token after the word `Bearer`, but no word of a sentence."""
 
 _ELEMENT = re.compile(rf"""(?:\[[^]\s]*\]=)?(?:{QUOTED}|(\$\([^()]*\)|[^\s"']+))""")
 _SQL_STRING = rf"""(?:(?:'\\''|'"'"'|'"'|\\?\$\\?\$)([^'"\\$\n]+)|{QUOTED})"""
@@ -44,7 +46,7 @@ _NAME_BY_PATTERN = {
     re.compile(rf"{_SQL_PASSWORD}(?i: FOR \S+ =)?[ (]+E?{_SQL_STRING}"): "password",
     re.compile(r"(?i)<[\w-]{0,80}(?:password|passwd|secret|token)>([^<]+)</"): "password",
     re.compile(r"""https://(?:hooks\.[\w.-]+|[\w./-]{0,200}webhook[\w.-]{0,200})/([^\s"']+)"""): "token",
-    re.compile(r"\bBearer +(?![a-z]{1,8}\b(?![-.]\w))([\w.~+/=-]+)"): "token",
+    re.compile(rf"\bBearer{AFTER_BEARER}"): "token",
     re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY[A-Z ]*-----\s*(.+?)\s*(?:-----END|\Z)", re.DOTALL): "private_key",
 }  # fmt: skip
 
@@ -150,6 +152,14 @@ def _is_sentence(text: str, name: re.Match[str], place: SecretPlace) -> bool:
     is_word = place.start == name.end() and place.value.rstrip(".:").isalpha()
     is_last = text[place.end : place.end + 1] in ("", "\r", "\n", ",", "}")
     return is_word and name["sign"].startswith(": ") and not (is_last and is_password_name(name["name"]))
+
+
+def occurrences(values: Iterable[AnyStr], text: AnyStr) -> Iterator[tuple[int, int]]:
+    """Yield the start and the end of each occurrence of the values, also of those that overlap."""
+    for value in values:
+        start = -1
+        while (start := text.find(value, start + 1)) >= 0:
+            yield start, start + len(value)
 
 
 def merged(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:

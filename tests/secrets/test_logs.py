@@ -35,6 +35,9 @@ SETTINGS = [
         "{}={},abc",
         '{}="{} more"',
         "{}: Basic {}",
+        '"{}": "Bearer {}"',
+        "{}:{}, b",
+        "x_variables: {{{}: {} }}",
         "{}=$(echo {})",
         "--{} {}",
         "<{0}>{1}</{0}>",
@@ -55,6 +58,18 @@ VALUES = [
     "$X",
     "",
     TOKEN,
+    *("ok", "expired.", "é1234567", "Bearer", "Bearer abc", "a=b", "=pw=abc", ">abcdef", "v1.2.3", "data/server.key"),
+    *(
+        "caching_sha2_password",
+        "0123456789abcdef0123456789abcdef",
+        "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOjF9.c2ln-bmF0_dXJl",
+    ),
+    *(
+        "0123456789abcdef0123456789abcdef.json",
+        "abcdefghijklmnopqrstuvwxyz",
+        "token0123456789abcdef01234567",
+        "0123456789abcdef0123456789/abcdef",
+    ),
 ]
 PLACES = [
     "redis://:{}@n1",
@@ -134,7 +149,7 @@ def test_a_copy_hides_what_the_redaction_of_each_line_hides(tmp_path, monkeypatc
     monkeypatch.setattr(module, "_BLOCK_BYTES", chance.choice([1, 100, 5000]))
     learn_secrets(stated)
     learn_issued(issued)
-    text = "\n".join(line for _ in range(count // 2) for line in [random_line(chance)] * 2)
+    text = "\n".join(line for _ in range(count // 2) for line in [random_line(chance)] * chance.choice([2, 2, 9]))
     *lines, last = text.split("\n")
     expected = "".join(redact(f"{line}\n") for line in lines) + redact(last)
     assert expected.count("***") > count / 10
@@ -161,3 +176,30 @@ def test_the_lines_of_an_ordinary_log_are_not_parsed_one_by_one(tmp_path, monkey
     text = "".join(f"{line.format(secrets.token_hex(16))}\n" for _ in range(100))
     assert copy_of(text, tmp_path) == text
     assert len(parsed) <= 2
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ('{{"id": "{0}", "auth": "ok"}}', '{{"id": "{0}", "auth": "***"}}'),
+        ('{{"id": "{0}", "token": "{0}"}}', '{{"id": "{0}", "token": "***"}}'),
+        ("{0} Authorization: Bearer {0}", "{0} Authorization: Bearer ***"),
+        ("{0} sent Bearer {0}.", "{0} sent Bearer ***"),
+        (f"{{0}} session {TOKEN} of swordfish", "{0} session *** of ***"),
+    ],
+    ids=[
+        "field",
+        "token",
+        "header",
+        "bearer",
+        "known",
+    ],  # pytest puts the id in the environment, which is searched for secrets
+)
+def test_a_secret_in_every_line_is_hidden_without_parsing_the_lines(tmp_path, monkeypatch, line, expected):
+    learn_secrets(["swordfish"])
+    learn_issued([TOKEN])
+    parsed = []
+    monkeypatch.setattr(module, "redact", lambda text: parsed.append(text) or redact(text))
+    ids = [secrets.token_hex(16) for _ in range(100)]
+    assert copy_of("\n".join(map(line.format, ids)), tmp_path) == "\n".join(map(expected.format, ids))
+    assert not parsed

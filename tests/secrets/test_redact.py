@@ -31,7 +31,7 @@ def test_only_secret_variables_and_passwords_in_urls_are_redacted(name, value, r
 
 def test_the_copy_of_a_growing_log_ends(tmp_path, monkeypatch):
     log = tmp_path / "n1.log"
-    log.write_text("first\ntoken=second\n")
+    log.write_text("first\n<token>second</token>\n")
 
     def log_more(line):
         with log.open("a") as file:
@@ -40,7 +40,7 @@ def test_the_copy_of_a_growing_log_ends(tmp_path, monkeypatch):
 
     monkeypatch.setattr("rashomon.secrets.redact.redact", log_more)
     copy_redacted(log, tmp_path / "copy.log")
-    assert (tmp_path / "copy.log").read_text() == "first\ntoken=second\n"
+    assert (tmp_path / "copy.log").read_text() == "first\n<token>second</token>\n"
 
 
 def test_the_middle_of_a_long_log_is_not_copied(tmp_path):
