@@ -30,7 +30,8 @@ from rashomon.harness.runner.messages import STDERR, STDIN, STDOUT, CallRequest,
 STATE = "/var/lib/rashomon"
 """The mount point of a volume that serves as TMPDIR. A directory that is shared with a Mac cannot hold Unix sockets."""
 SOCKET = "/var/run/docker.sock"
-CAPABILITIES = ("SYS_ADMIN", "NET_ADMIN", "NET_BIND_SERVICE")
+CAPABILITIES = ("SYS_ADMIN", "NET_ADMIN", "NET_BIND_SERVICE", "DAC_OVERRIDE", "SYS_CHROOT")
+"""The last two let a client have private files: to mount an overlay, and to enter its mount namespace."""
 IDLE_SECONDS = 15.0
 _POLL_SECONDS = 0.05
 

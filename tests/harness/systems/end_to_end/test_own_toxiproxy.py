@@ -25,7 +25,7 @@ http:
   port: 8000
   operations:
     write: {request: "PUT /kv/{key}", body: "{value}"}
-    read: {request: "GET /kv/{key}", missing: [404]}
+    read: {request: "GET /kv/{key}", result: "", missing: [{status: 404}]}
 """
 BUG = "entry = merge(key)  # stay available while the peers are unreachable"
 
