@@ -72,7 +72,7 @@ def test_a_resumed_search_hits_a_follower_if_an_earlier_version_had_withheld_the
 
     search = search_of(describe(tmp_path))
     assert ["follower"] in map(targets_of, openings(search, system)[OPENING:])
-    assert "An earlier version did not count such runs (no write to catch" in recovery_cells(search)["pause"].reason
+    assert recovery_cells(search)["pause"].is_empty
 
 
 def test_without_roles_each_replica_is_hit_in_turn_but_only_once(tmp_path):
@@ -86,7 +86,7 @@ def test_a_column_that_the_search_cannot_fill_says_why(tmp_path):
     play(search, recovering_only_from("leader"), 1)
     cells = recovery_cells(search)
     assert "may not use such a fault" in cells["network"].reason
-    assert "let a search run longer" in cells["crash"].reason
+    assert cells["crash"].state == "not tested"
 
 
 def test_a_skipped_kind_of_fault_gives_its_reason(tmp_path, monkeypatch):
