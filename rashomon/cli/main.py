@@ -23,7 +23,6 @@ from typing import Any, NoReturn
 import click
 
 from rashomon.cli.options import signals_interrupt
-from rashomon.cli.output.echo import print_notice
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED, EXIT_RUN_FAILED, NOTICES, RashomonError
 from rashomon.harness.history.gc_pause import garbage_collection_paused
@@ -160,7 +159,7 @@ class _NoticePrinter(logging.Handler):
 
 def _fail(sentence: str, code: int) -> NoReturn:
     # The message may quote an untrusted file, whose control characters must not reach the terminal.
-    print_notice(redact_input(" ".join(sentence.splitlines())))
+    click.echo(f"rashomon: {visible(redact_input(' '.join(sentence.splitlines())))}", err=True)
     sys.exit(code)
 
 
@@ -207,7 +206,7 @@ def main(context: click.Context) -> None:
     NOTICES.addHandler(printer := _NoticePrinter())
     context.call_on_close(lambda: NOTICES.removeHandler(printer))
     for sentence in clean_up():
-        print_notice(sentence)
+        click.echo(f"rashomon: {sentence}", err=True)
 
 
 if __name__ == "__main__":

@@ -20,7 +20,7 @@ from tests.support.wired import require_networks
 def tried(project: Path, *lines: str, **keys: Any) -> tuple[list[str], Description]:
     require_networks()
     path = describe_operated_store(project, *lines, **keys)
-    sentences = check_restarts(path, Path("start.txt"), {}).sentences
+    _, sentences = check_restarts(path, Path("start.txt"), {})
     return sentences, load_external_system(str(path)).description
 
 
@@ -85,7 +85,7 @@ def test_an_operation_that_never_succeeds_is_found(tmp_path: Path) -> None:
     description = yaml.safe_load(path.read_text())
     description["http"]["operations"]["delete"] = {"request": "DELETE /{key}", "results": {404: None}}
     path.write_text(yaml.safe_dump(description))
-    report = check_restarts(path, Path("start.txt"), {}).report
+    report, _ = check_restarts(path, Path("start.txt"), {})
     assert report and report.healthy and report.healthy.holders == ["n1"]
     errors = report.healthy.error_by_function
     assert {function: bool(error) for function, error in errors.items()} == {

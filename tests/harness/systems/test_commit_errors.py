@@ -9,7 +9,14 @@ import pytest
 
 pytestmark = pytest.mark.slow  # the drivers take time to import
 
-OPTIONS = {"url": "mysql://ann@localhost/shop", "port": None, "secrets": {}, "sessions": [], "has_standbys": False}
+OPTIONS = {
+    "url": "mysql://ann@localhost/shop",
+    "port": None,
+    "secrets": {},
+    "keeps_server_name": False,
+    "sessions": [],
+    "has_standbys": False,
+}
 OPTIONS |= {"isolation": "serializable", "pause_ms": 0, "tables": 1, "lookup": "primary", "upsert": "native"}
 APPEND = [["append", "x", 1]]
 

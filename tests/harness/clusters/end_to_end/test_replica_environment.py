@@ -208,6 +208,7 @@ def external_cluster(directory: Path, replicas: int, **keys: object) -> RealClus
     return processes_in_namespaces(replicas, make_system(str(directory / "mine.yaml")))
 
 
+@pytest.mark.usefixtures("real_files")
 def test_scripts_know_whether_to_bootstrap_the_cluster(directory: Path) -> None:
     """A replica that restarts with an empty directory joins the others instead of bootstrapping a second cluster."""
     notes = directory / "notes"
