@@ -91,6 +91,7 @@ def test_a_transaction_that_has_expired_at_commit_may_have_committed(monkeypatch
     connection = SimpleNamespace(execute=execute, closed=False, close=lambda: None)
     monkeypatch.setattr(postgresql_url, "_connect", lambda login: connection)
     client = getattr(postgresql_url, name)()
+    monkeypatch.setattr("socket.gethostbyname", lambda host: "127.0.0.1")
     client.options = OPTIONS | {"url": "postgresql://localhost", "table": "kv", "login": {}, "has_links": False}
     client.connect("n1", 1)
     with closing(client), pytest.raises(client.not_done if is_certain else postgresql_client.TransactionExpired):
