@@ -55,7 +55,8 @@ def edit_raft(tmp_path, monkeypatch):
 
     def edit():
         clone = tmp_path / "clone"
-        for name in ("rashomon/node", "rashomon/faults", "scripts", "wheelhouse", "rashomon/harness/clusters/networks"):
+        sources = ("rashomon/node", "rashomon/faults", "rashomon/harness/clusters/networks")
+        for name in (*sources, "scripts", "wheelhouse", "docs/tutorial/store"):
             if (ROOT / name).exists():
                 shutil.copytree(ROOT / name, clone / name)
         for name in ("rashomon/__init__.py", "Dockerfile", ".dockerignore", ".env", compose.FILE):
