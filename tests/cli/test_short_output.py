@@ -344,7 +344,7 @@ def test_doubts_about_a_client_that_passed_its_check_need_verbose(capsys: pytest
 def test_the_demo_has_a_short_report_and_ends_with_its_lesson() -> None:
     output = rashomon("demo")
     report = output.partition("faults verified")[2].partition("\n\n")[2].partition("All runs of this campaign")[0]
-    assert report.count(": Not linearizable: a write was lost ") == 2
+    assert " ".join(report.split()).count(": Not linearizable: a write was lost ") == 2
     assert "multi-paxos: Linearizable in 1 run: " in report
     assert len(report.split()) <= 250
     assert output.split("\n\n")[-1].startswith("The lesson: ")
