@@ -26,7 +26,7 @@ from rashomon.harness.explore.real.accepted import accepted_damage
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import Run, SearchState
+from rashomon.harness.explore.real.state import Run, SearchState, verdicts_of
 from rashomon.harness.history.operations import grouped
 from rashomon.harness.outcome import Tally
 from rashomon.harness.report.run_directory import read_results
@@ -192,8 +192,12 @@ def _tried_patterns(runs: Sequence[Run], state: SearchState) -> list[TriedPatter
         TriedPattern(
             faults,
             list(dict.fromkeys(split_case(run.case).workload for run in same)),
-            Counter(run.verdict for run in same),
+            verdicts_of(same),
             list(dict.fromkeys(label for run in same for label in finding_labels(run, state))),
         )
-        for faults, same in grouped(first_tries, lambda run: split_case(run.case).faults).items()
+        for faults, same in grouped(first_tries, _faults_of).items()
     ]
+
+
+def _faults_of(run: Run) -> str:
+    return split_case(run.case).faults if run.count == 1 else "various faults in earlier invocations"

@@ -38,7 +38,7 @@ def analysis_script() -> Markup:
 
 def is_analysis_of(page: str, state: SearchState) -> bool:
     """Return whether a stored page is complete, and has all runs of its search."""
-    return f'data-runs="{len(state.runs)}"' in page and page.rstrip().endswith("</html>")
+    return f'data-runs="{state.run_count}"' in page and page.rstrip().endswith("</html>")
 
 
 def analysis_page(analysis: Analysis) -> str:
@@ -63,7 +63,7 @@ def analysis_page(analysis: Analysis) -> str:
         "paragraphs": opening_paragraphs(analysis),
         "anchors": anchors,
         "link_of": link_of,
-        "listed_runs": list(enumerate(analysis.state.runs, 1))[:_MAX_LISTED_RUNS],
+        "listed_runs": analysis.state.numbered_runs()[:_MAX_LISTED_RUNS],
         "operations": (WRITES, READS),
         "run_exists": lambda folder: find_run(analysis.directory, folder),
         "finding_labels": lambda run: finding_labels(run, analysis.state),

@@ -12,6 +12,7 @@ from rashomon.analysis.isolation import level_sentences
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.cell_evidence import faults_in_plural
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, in_order
+from rashomon.harness.history.counts import FAULTS
 from rashomon.harness.history.operations import grouped
 from rashomon.harness.text import capitalize, counted, join_names
 
@@ -79,12 +80,16 @@ def _describe_finding(finding: AnalyzedFinding, system: str) -> str:
 def _describe_search(analysis: Analysis) -> Iterator[str]:
     state = analysis.state
     names = [f"`{system.setup.name}`" for system in analysis.systems]
-    effort = f"{counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} minutes"
+    effort = f"{counted(state.run_count, 'run')} and {state.seconds / 60:.1f} minutes"
     yield f"Rashomon tested {join_names(names) or 'nothing'} in {effort}."
-    counts = [result.counts for system in analysis.systems for result in system.results if result.counts]
-    injected = Counter(fault.kind for own in counts for fault in own.faults if fault.had_effect)
+    injected = Counter[str]()
+    recorded = 0
+    for run in state.runs:
+        if run.guarantees and run.guarantees.operations:  # earlier versions did not store the counts
+            injected += Counter({kind: met[FAULTS] for kind, met in run.guarantees.met.items()})
+            recorded += run.count
     if amounts := [f"{faults_in_plural(kind)} ({injected[kind]:,})" for kind in in_order(injected)]:
-        subject = "It" if len(counts) == len(state.runs) else f"In {len(counts):,} of these runs, it"
+        subject = "It" if recorded == state.run_count else f"In {recorded:,} of these runs, it"
         yield f"{subject} injected {join_names(amounts)}."
 
 

@@ -56,7 +56,7 @@ from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 from rashomon.harness.explore.real.resume import STATE, Resumption, find_resumption, new_state, save_state, start_search
 from rashomon.harness.explore.real.runner import SearchRunner
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import RealFinding
+from rashomon.harness.explore.real.state import RealFinding, verdicts_of
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, make_subjects
 from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
@@ -274,7 +274,7 @@ def _describe_start(resumption: Resumption) -> list[str]:
     """Return sentences that say whether a search is resumed, and which runs come first."""
     notes = list(resumption.notes)
     if resumption.state.runs:
-        notes.append(f"resuming after {counted(len(resumption.state.runs), 'run')}; use --seed to start a new search")
+        notes.append(f"resuming after {counted(resumption.state.run_count, 'run')}; use --seed to start a new search")
     elif notes and resumption.directory is None:
         notes.append("starting a new search; the files of earlier searches are kept")
     if pending := sum(earlier.is_pending for earlier in resumption.state.earlier_findings):
@@ -302,7 +302,7 @@ def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
 
 
 def _describe_doubts(search: Search) -> Iterator[str]:
-    for number, run in enumerate(search.state.runs, 1):
+    for number, run in search.state.numbered_runs():
         plan = " The next invocation repeats it alone." if run.due_repeat else ""
         if anomalies := ", ".join(dict.fromkeys(damage.anomaly for damage in run.doubted)):
             yield f"Not confirmed: run {number} showed {anomalies} only next to other clusters.{plan} See {run.folder}"
@@ -392,11 +392,11 @@ def _describe_untried(search: Search) -> Iterator[str]:
 
 def _print_summary(out: Console, search: Search, outcome: CommandOutcome, remarks: list[str]) -> None:
     state = search.state
-    verdicts = Counter(run.verdict for run in state.runs)
+    verdicts = verdicts_of(state.runs)
     found = counted(len(state.distinct_findings()), "distinct finding") if state.findings else "No finding"
     found = "A violation" if verdicts["violation"] and not state.findings else found  # as earlier versions stored it
     counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
-    total = f"{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min"
+    total = f"{found} in {counted(state.run_count, 'run')} and {state.seconds / 60:.1f} min"
     out.print(f"\n{total}: {counts}." if counts else f"\n{total}.")
     for sentence in (*outcome.describe_set_aside(), *remarks):
         out.print(sentence, markup=False)

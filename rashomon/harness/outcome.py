@@ -114,6 +114,8 @@ class ExecutedRun(NamedTuple):
     set_aside: SetAside | None = None
     is_disqualified: bool = False
     """Whether the run cannot pass whatever its verdict is, for example because it was interrupted."""
+    times: int = 1
+    """The number of runs with this result."""
 
     @classmethod
     def from_result(cls, result: RunResult, set_aside: SetAside | None = None) -> ExecutedRun:
@@ -156,22 +158,22 @@ class Tally:
         return cls.of(result.case, result.expectation, [ExecutedRun.from_result(result)])
 
     def add(self, run: ExecutedRun) -> None:
-        self.runs += 1
+        self.runs += run.times
         self.is_disqualified |= run.is_disqualified
         if run.set_aside is None or run.verdict == "violation":
             self.count(run)
         else:
-            self.set_aside[run.set_aside] += 1
+            self.set_aside[run.set_aside] += run.times
         for setting in {_ALL_RUNS: None, **dict.fromkeys(run.settings)}:
             if run.verdict == "valid" and run.set_aside is None:
                 self._proved.add(setting)
                 self._unproved.pop(setting, None)
             elif setting not in self._proved:
-                self._unproved[setting] = self._unproved.get(setting, (0,))[0] + 1, run
+                self._unproved[setting] = self._unproved.get(setting, (0,))[0] + run.times, run
 
     def count(self, run: ExecutedRun) -> None:
         """Count the verdict of a run. By itself, this is for a run of an earlier search whose violation still counts."""
-        self.counts[run.verdict] += 1
+        self.counts[run.verdict] += run.times
         self._first_by_verdict.setdefault(run.verdict, run)
         self.anomalies += [name for name in run.anomalies if name not in self.anomalies]
 

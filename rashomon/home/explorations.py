@@ -98,7 +98,7 @@ def _read_real(file: Path, path: str) -> ResultEntry:
         start_time(file.parent),
         verdict,
         cases,
-        len(state.runs),
+        state.run_count,
         state.seconds,
         cluster="real replicas",
         seed=str(state.seed),
@@ -111,7 +111,7 @@ def _real_case(state: SearchState, subject: int) -> ExploredCase:
     findings = state.findings_of(subject)
     tally = state.tally(subject)
     has_failed = tally.verdict == "unknown" and runs[-1].verdict == "failed"
-    valid = f"{tally.counts['valid']} of {len(runs)} runs were valid"
+    valid = f"{tally.counts['valid']} of {tally.runs} runs were valid"
     sentence = runs[-1].reason if has_failed else valid if tally.verdict == "valid" else tally.reason
     return ExploredCase(
         case=plain_text(split_case(runs[0].case).system),

@@ -4,6 +4,7 @@ import html
 import json
 import re
 import shutil
+from dataclasses import replace
 
 import pytest
 import yaml
@@ -20,6 +21,7 @@ from rashomon.analysis.stored_setup import StoredSetup, read_setup, shown_yaml
 from rashomon.cli.output.analysis_files import write_analysis
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.explore.real.state import SuspectedPoints
+from rashomon.harness.history.counts import FAULTS, Counts
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.job_summary import JobSummary
 from rashomon.harness.run_result import RunResult
@@ -100,12 +102,11 @@ def test_a_finding_keeps_the_version_and_the_description_of_its_run(staged, tmp_
 @pytest.mark.parametrize(("uncounted_runs", "subject"), [(0, "It"), (1, "In 1 of these runs, it")])
 def test_only_faults_with_a_counted_effect_were_injected(staged, uncounted_runs, subject):
     """The cells of these runs have a result under crashes."""
-    path = staged.add_valid_run() / "results.json"
-    faults = [{"number": 1, "kind": "network", "had_effect": True}, {"number": 2, "kind": "pause", "had_effect": False}]
-    path.write_text(json.dumps({**json.loads(path.read_text()), "counts": {"faults": faults}}))
+    shutil.rmtree(staged.add_valid_run())
+    (run,) = staged.search.state.runs
+    run.guarantees = replace(run.guarantees, operations=9, met={"network": Counts(by_name={FAULTS: 1})})
     for _ in range(uncounted_runs):
-        path = staged.add_valid_run() / "results.json"
-        path.write_text(json.dumps({**json.loads(path.read_text()), "counts": None}))
+        staged.add_valid_run()
     assert str(opening_paragraphs(staged.analyze())[0]).endswith(f" {subject} injected network faults (1).")
 
 

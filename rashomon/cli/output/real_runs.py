@@ -65,7 +65,7 @@ class SearchPrinter:
             return
         if self._has_printed_finding:
             self.out.print()
-        number = len(self.search.state.runs) + 1
+        number = self.search.state.run_count + 1
         print_indented(self.out, f"[bold]run {number}[/]  {escape(describe_trial(self.search, trial))}", "  ")
 
     def progress(

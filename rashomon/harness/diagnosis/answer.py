@@ -42,8 +42,8 @@ class ValidRuns:
     operations_during_faults: int = 0
     faults: int = 0
 
-    def add(self, run: RunGuarantees) -> None:
-        self.runs_by_model[run.model or "no violation"] += 1
+    def add(self, run: RunGuarantees, count: int) -> None:
+        self.runs_by_model[run.model or "no violation"] += count
         if run.operations:  # earlier versions did not store them
             self.operations += run.operations
             self.operations_during_faults += run.operations_during_faults

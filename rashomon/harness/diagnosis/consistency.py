@@ -164,11 +164,11 @@ class TableBuilder:
             if damage.is_confirmed:
                 self.add_finding(damage.anomaly, damage, run)
 
-    def add_tests(self, verdict: str, guarantees: RunGuarantees | None, run: str) -> None:
-        """Add everything about a run except its confirmed damage. A run without a verdict adds to no count."""
+    def add_tests(self, verdict: str, guarantees: RunGuarantees | None, run: str, count: int = 1) -> None:
+        """Add everything about `count` runs except their confirmed damage. A run without a verdict adds to no count."""
         guarantees = guarantees or RunGuarantees()
         if verdict == "valid":
-            self._valid.add(guarantees)
+            self._valid.add(guarantees, count)
         self._guarantees.update(guarantees.names)
         self._doubts.update(guarantees.doubts)
         self._has_leader |= guarantees.leaders == [LEADER]

@@ -1,8 +1,9 @@
-"""Searches that were saved in format 1 open whole, resume with their findings, and stay untrusted."""
+"""Searches that were saved in earlier formats open whole, resume with their findings, and stay untrusted."""
 
 from __future__ import annotations
 
 import json
+from dataclasses import asdict
 from pathlib import Path
 
 import pytest
@@ -10,10 +11,11 @@ import pytest
 from rashomon.analysis.analysis import analyze_saved_search
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.explore.real.earlier_formats import read_state
+from rashomon.harness.explore.real.folding import RECENT_RUNS
 from rashomon.harness.explore.real.resume import STATE, find_resumption, new_state
 from rashomon.harness.explore.real.subject import WITHOUT_MODEL
 from rashomon.home.explorations import read_exploration
-from tests.support.search_runs import KILL_ALL, STORE, capable_machine, subject_of  # noqa: F401
+from tests.support.search_runs import KILL_ALL, STORE, capable_machine, choice_of, subject_of  # noqa: F401
 
 ENTRY = {
     "name": "store",
@@ -63,7 +65,7 @@ def test_every_saved_run_yields_the_same_campaign(entry):
     versions = [state.findings[0].best, state.findings[0].reduction.smaller, state.earlier_findings[0].finding.best]
     for choice in (state.moments[0].seen_in, *(version.choice for version in versions)):
         assert subject_of().campaign(choice) == {**entry, "systems": str(STORE)}
-    assert state.format == 3
+    assert state.format == 4
     assert read_state(state.model_dump_json().encode()) == state
 
 
@@ -129,8 +131,18 @@ def test_a_damaged_search_is_reported(tmp_path, damaged):
     assert resumption.notes == [f"cannot resume from {path}: the file is damaged"]
 
 
+def test_each_run_of_format_3_counts_once(tmp_path):
+    best = {"choice": asdict(choice_of(KILL_ALL, system="store")), "tried": 4, "showed": [8, 9]}
+    runs = [RUN, *[{**RUN, "verdict": "valid", "folder": "b"}] * 99]
+    _, resumption = resume(tmp_path, finding(best=best), format=3, runs=runs)
+    state = resumption.state
+    assert (state.format, state.tally(0).counts) == (4, {"violation": 1, "valid": 99})
+    assert len(state.runs) == RECENT_RUNS + 2
+    assert [found.reproduction for found in state.findings] == ["reproduced in 2 of 4 runs"]
+
+
 def test_a_later_format_is_reported(tmp_path):
-    _, resumption = resume(tmp_path, format=4)
+    _, resumption = resume(tmp_path, format=5)
     assert "a format that this version cannot read" in resumption.notes[0]
 
 

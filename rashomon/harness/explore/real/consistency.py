@@ -53,7 +53,7 @@ def table_of_search(state: SearchState, subject: int, system: str) -> Consistenc
     allowances = state.learned.get(subject, Learned()).allowances
     builder.weakened = weakened_guarantees(allowances)
     for run in (run for run in state.runs if run.subject == subject):
-        builder.add_tests(run.verdict, run.guarantees, PurePath(run.folder).name)
+        builder.add_tests(run.verdict, run.guarantees, PurePath(run.folder).name if run.count == 1 else "", run.count)
         for damage in run.doubted:
             builder.add_doubt(damage)
     for number, finding in state.distinct_findings().items():

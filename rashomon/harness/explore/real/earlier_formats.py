@@ -1,5 +1,6 @@
-"""Reads saved searches, and translates formats 1 and 2.
+"""Reads saved searches, and translates formats 1 to 3.
 
+Format 3 had a record for each run, and no totals.
 Format 2 stored the counts of runs as format 1 of `results.json` did.
 Format 1 stored each run as a whole campaign, and had separate records for isolating steps, isolating points, and reducing.
 The result is as untrusted as the file: its runs have to pass `fit_choice` before they are loaded.
@@ -53,9 +54,11 @@ def read_state(content: bytes, subjects: Sequence[Subject] = (), fingerprint: st
     Only a search that may be resumed needs the current `subjects` and their `fingerprint`.
     """
     saved = from_json(content)
-    if not isinstance(saved, dict) or saved.get("format", 1) not in (1, 2):
+    if not isinstance(saved, dict) or saved.get("format", 1) not in (1, 2, 3):
         return SearchState.model_validate_json(content)
     try:
+        if saved.get("format") == 3:
+            return _from_format_3(saved)
         saved = translate_counts(saved)
         if saved.get("format") == 2:
             return _validate(saved)
@@ -84,7 +87,11 @@ def _validate(translated: dict[str, Any]) -> SearchState:
     for event in translated.get("moments", []):
         if is_from_harness(*event["trigger"].values()):
             event["count"] = 0  # an event that has not occurred triggers no fault
-    return SearchState.model_validate_json(to_json({**translated, "format": 3}))
+    return _from_format_3(translated)
+
+
+def _from_format_3(saved: dict[str, Any]) -> SearchState:
+    return SearchState.model_validate_json(to_json({**saved, "format": 4}))
 
 
 def _choice_of(entry: Entry) -> dict[str, Any]:

@@ -46,6 +46,7 @@ from rashomon.harness.explore.real.earlier_formats import (
     has_guessed_program_changed,
     read_state,
 )
+from rashomon.harness.explore.real.folding import fold_runs
 from rashomon.harness.explore.real.loaded_files import changed_files, directory_to_observe
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, MILD_LATENCY, OPTIONAL_PATTERNS, PROMOTIONS
@@ -315,14 +316,17 @@ def _describe_mismatch(saved: SearchState, current: SearchState, changed_program
 
 def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: Path) -> SearchState | None:
     """Return a copy of a saved state that refers to this checkout, or None if the state does not fit the subjects."""
+    if any(finding.anchor is not None and finding.anchor >= len(saved.sightings) for finding in saved.findings):
+        return None
+    if any(sighting.run >= len(saved.runs) for sighting in saved.sightings):
+        return None
+    fold_runs(saved)
     state = saved.model_copy(deep=True)
     findings = [*state.findings, *(earlier.finding for earlier in state.earlier_findings)]
     numbers = {item.subject for items in (state.runs, findings, state.moments) for item in items}
     numbers |= {sighting.key.subject for sighting in state.sightings}
     first_workloads = {f"{number} {subject.first_workload}" for number, subject in enumerate(subjects)}
     if not numbers <= set(range(len(subjects))) or first_workloads & state.first_tries.keys():
-        return None
-    if any(finding.anchor is not None and finding.anchor >= len(state.sightings) for finding in state.findings):
         return None
     for items in (state.runs, findings, state.sightings):
         for item in items:

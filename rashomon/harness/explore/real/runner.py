@@ -564,7 +564,7 @@ def scene_trials(search: Search, budget: ExplorationBudget) -> Iterator[Trial]:
         if choice and number not in repeated:
             options = {**choice.workload_options, SCENE_SECONDS: round(seconds, 1)}
             yield Trial(
-                "scenes", number, replace(choice, workload_options=options, seed=choice.seed + len(search.state.runs))
+                "scenes", number, replace(choice, workload_options=options, seed=choice.seed + search.state.run_count)
             )
 
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
+from collections.abc import Iterable
 from dataclasses import replace
+from itertools import accumulate
 from typing import Literal
 
 from pydantic import BaseModel, Field
@@ -108,7 +111,7 @@ class Learned(BaseModel):
 
 
 class Run(BaseModel):
-    """The record of one completed run in `explore-real.json`."""
+    """The record of one completed run in `explore-real.json`, or the total of several (see `folding.py`)."""
 
     subject: int
     purpose: Purpose
@@ -135,6 +138,10 @@ class Run(BaseModel):
     due_repeat: RunChoice | None = None
     """The run with which the next invocation settles the doubts about this run."""
     due_attempt: int = Field(default=1, ge=1)
+    count: int = Field(default=1, ge=1, le=10**7)
+    """The number of runs. In a total, `patterns` and `guarantees` cover all of them, and the rest describes the first."""
+    number: int | None = None
+    """The number under which the run was printed. None if no earlier run has been folded since."""
 
     @property
     def is_unsettled(self) -> bool:
@@ -146,7 +153,13 @@ class Run(BaseModel):
 
     def as_executed(self, number: int) -> ExecutedRun:
         set_aside = self.set_aside if self.verdict in ("unknown", "failed") and not self.is_unsettled else None
-        return ExecutedRun(f"run {number}", self.verdict, self.reason, self.anomalies, self.settings, set_aside)
+        return ExecutedRun(
+            f"run {number}", self.verdict, self.reason, self.anomalies, self.settings, set_aside, times=self.count
+        )
+
+
+def verdicts_of(runs: Iterable[Run]) -> Counter[str]:
+    return Counter(run.verdict for run in runs for _ in range(run.count))
 
 
 class SavedTrigger(BaseModel):
@@ -413,7 +426,7 @@ class LoadedFiles(BaseModel):
 class SearchState(BaseModel):
     """The content of `explore-real.json`."""
 
-    format: Literal[3] = 3
+    format: Literal[4] = 4
     fingerprint: str
     """A hash of the campaign and the files of its systems. A search is resumed only if the hash is unchanged."""
     digests: dict[str, str] = {}
@@ -476,6 +489,16 @@ class SearchState(BaseModel):
     excluded_kinds: dict[int, dict[str, str]] = {}
     """The columns that no run will fill, each with the reason. Earlier versions did not store them."""
 
+    @property
+    def run_count(self) -> int:
+        """The number of runs, including those that were folded into totals."""
+        return sum(run.count for run in self.runs)
+
+    def numbered_runs(self) -> list[tuple[int, Run]]:
+        """Return the runs with their numbers, which begin at 1. A total has the number of its first run."""
+        positions = accumulate(run.count for run in self.runs)
+        return [(run.number or position, run) for position, run in zip(positions, self.runs, strict=True)]
+
     def distinct_findings(self) -> dict[int, RealFinding]:
         """Return the findings that have not been merged into another, by their indexes."""
         return {number: finding for number, finding in enumerate(self.findings) if finding.merged_into is None}
@@ -503,7 +526,7 @@ class SearchState(BaseModel):
         findings = self.findings_of(subject)
         worst = {finding.folder for finding in findings[:1] if not finding.is_final}
         numbered = sorted(
-            enumerate(self.runs, 1), key=lambda item: (item[1].folder not in confirmed, item[1].folder not in worst)
+            self.numbered_runs(), key=lambda item: (item[1].folder not in confirmed, item[1].folder not in worst)
         )
         runs = (run.as_executed(number) for number, run in numbered if run.subject == subject)
         found = (name for finding in findings for name in finding.anomalies)

@@ -7,6 +7,7 @@ interrupted. The next invocation repeats it.
 from __future__ import annotations
 
 import math
+import os
 import time
 from collections.abc import Collection
 from dataclasses import dataclass, field
@@ -58,7 +59,8 @@ class TimeLimit:
 
     def seconds_for_runs(self, state: SearchState, may_check_client: bool) -> float:
         """Return the time that is left, without that for the analysis, and for checking the client after a finding."""
-        reserve = _ANALYSIS_SECONDS + _ANALYSIS_SECONDS_PER_RUN * len(state.runs)
+        stored_runs = sum(os.path.isdir(run.folder) for run in state.runs)  # noqa: PTH112 (it never raises)
+        reserve = _ANALYSIS_SECONDS + _ANALYSIS_SECONDS_PER_RUN * stored_runs
         reserve += _ANALYSIS_SECONDS_PER_FINDING * len(state.distinct_findings())
         return self.seconds - self.used_seconds - reserve - (_CLIENT_CHECK_SECONDS if may_check_client else 0.0)
 
