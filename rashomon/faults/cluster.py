@@ -101,6 +101,8 @@ class Condition:
     """The fraction of requests that are reset or lose their response, on networks that can affect individual requests."""
     resets_any_data: bool = False
     """In the mode `reset`, whether any data in `streams` resets its connection, even if no request precedes it."""
+    holds_requests: bool = field(default=False, kw_only=True)
+    """In the modes that lose responses, whether the affected requests arrive only when the condition ends."""
     weaker: tuple[Condition, ...] = field(default=(), kw_only=True)
     """The conditions of overlapping faults, strongest first. They apply to the data that this condition lets pass."""
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
-from typing import Literal, Protocol, cast
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal, Protocol, cast
 
 from pydantic import Field
 
@@ -20,10 +21,17 @@ from rashomon.faults.traits import FaultTraits
 
 PROMOTED = "promoted"
 """The field of a measurement that names the new primary. Stored histories depend on it."""
+LEFT_RUNNING = "left_running"
+"""The field of a measurement which says that the fault did not stop its target. Stored histories depend on it."""
 _POLL_SECONDS = 0.05
 _REPLAY_SECONDS = 0.5
 """How long the standbys get to apply what they have received, before they are compared."""
 _CATCH_UP_SECONDS = 5.0
+_RETIRES = "retires"
+_NOT_COMPARABLE = (
+    "nothing was promoted, because neither reads nor the traffic showed which standby has the newest writes: let the "
+    "standbys serve reads, or start only one of them"
+)
 
 
 class Operator(Protocol):
@@ -45,26 +53,34 @@ class Operator(Protocol):
     def progress(self, replicas: Sequence[str]) -> dict[str, int] | None:
         """Return numbers that are higher for the replicas with newer writes, or None if reads cannot tell."""
 
+    def received_writes(self, standbys: Sequence[str]) -> Mapping[str, int]:
+        """Return how many recent writes the traffic to each standby shows. Standbys without any are left out."""
+
     def promote(self, standby: str, old_primary: str) -> ScriptResult:
-        """Keep the clients from all other replicas, and run the command. The old primary returns only if it can rejoin."""
+        """Keep the clients from the other standbys, and run the command."""
+
+    def retire(self, old_primary: str) -> None:
+        """Keep the clients from the old primary. It returns only if it can rejoin."""
 
     def confirm(self, primary: str) -> None:
         """Note that a replica has taken over, so that the others may rejoin it."""
 
 
 class PromoteOptions(FaultOptions):
-    after: Literal["crash", "switchover"] = Field(
+    after: Literal["crash", "switchover", "nothing"] = Field(
         default="crash",
         description="how the old primary ends: a `crash` kills it; a planned `switchover` blocks the clients, lets a "
-        "standby catch up, and stops it cleanly",
+        "standby catch up, and stops it cleanly; after `nothing`, it keeps running and getting requests until the fault is "
+        "healed, so the system or its `promote` command has to fence it",
     )
 
 
 class Promote(Fault):
     """Fences the primary, and makes a standby the new primary with the description's command `promote`.
 
-    Of several standbys, it promotes the one that returns the newest writes. The other replicas serve clients again once
-    `rejoin` has succeeded after the healing, and they have caught up. Without `rejoin`, the old primary stays down.
+    Of several standbys, it promotes the one with the newest writes, according to reads or else to the recorded traffic. The
+    other replicas serve clients again once `rejoin` has succeeded after the healing, and they have caught up. Without
+    `rejoin`, the old primary stays down.
 
     The fault is verified by checking that the standby reports the leader's role, or without roles, that it acknowledges writes.
     """
@@ -97,31 +113,61 @@ class Promote(Fault):
         if not any(map(operator.can_promote, standbys)):
             raise ClusterError(f"no standby of {primary} has a `promote` command")
         roles = with_roles(context.cluster, [primary]).roles
-        is_calm = self.options.after == "switchover" and not _is_disturbed(context, primary, standbys)
-        _choose_standby(context, standbys, is_calm, tolerates_lag=True)  # a refusal should not cost the primary
+        _require_running(context, standbys)  # a refusal should not cost the primary
+        is_blind = len(standbys) > 1 and not _progress(context, standbys)
+        drains = is_blind or self.options.after == "switchover"
+        is_calm = drains and not _is_disturbed(context, primary, standbys)
+        if is_blind and not (is_calm and context.cluster.state(primary) == "up"):
+            raise ClusterError(_NOT_COMPARABLE)
+        details: dict[str, Any] = {}
+        try:
+            # A primary that keeps running could otherwise let another standby get ahead of the chosen one.
+            operator.blocks_clients = drains or (self.options.after == "nothing" and len(standbys) > 1)
+            if drains:
+                _wait_for_standbys(context, primary, standbys)
+            self._end_primary(context, number, primary)
+            description = self._replace(context, primary, standbys, is_calm, details)
+        finally:
+            operator.blocks_clients = False
+        return Injection(self.name, number, (primary,), description, roles=roles, details=details)
+
+    def _end_primary(self, context: FaultContext, number: int, primary: str) -> None:
+        if self.options.after != "crash":
+            context.replicas.claim(number, {primary: ReplicaClaim.MAY_CRASH})  # `promote` may end it, too
         if self.options.after == "switchover":
-            try:
-                operator.blocks_clients = True
-                _stop_for_switchover(context, number, primary, standbys)
-            finally:
-                operator.blocks_clients = False
-        context.replicas.claim(number, {primary: ReplicaClaim.DOWN})
+            cluster = cast(RestartableCluster, context.cluster)
+            cluster.stop(primary, cluster.stop_settings(primary)[0] or "SIGTERM", MAX_STOP_SECONDS)
+        if self.options.after != "nothing":
+            context.replicas.claim(number, {primary: ReplicaClaim.DOWN})
+
+    def _replace(
+        self, context: FaultContext, primary: str, standbys: Sequence[str], is_calm: bool, details: dict[str, Any]
+    ) -> str:
+        """Promote the best standby, add the evidence to `details`, and return the injection's description."""
+        is_running = self.options.after == "nothing"
+        ending = {"replica": primary, LEFT_RUNNING if is_running else "was_killed": True}
         if len(standbys) > 1:
             timing.sleep(_REPLAY_SECONDS)
         try:
             standby = _choose_standby(context, standbys, is_calm)
-            evidence = _promote(context, standby, primary)
-            description = f"{standby} in place of {primary}, after a {self.options.after}"
+            if is_running:
+                details[_RETIRES] = primary
+            else:
+                _operator(context).retire(primary)
+            details["evidence"] = _promote(context, standby, primary, is_running)
         except ClusterError as error:
-            evidence = Evidence(False, str(error), [{"replica": primary, "was_killed": True}])
-            description = f"{primary} was stopped, but not replaced"
-        return Injection(self.name, number, (primary,), description, roles=roles, details={"evidence": evidence})
+            details["evidence"] = Evidence(False, str(error), [ending])
+            return f"{primary} was {'' if is_running else 'stopped, but '}not replaced"
+        how = "which keeps running" if is_running else f"after a {self.options.after}"
+        return f"{standby} in place of {primary}, {how}"
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         evidence: Evidence = injection.details["evidence"]
         return evidence
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
+        if old_primary := injection.details.pop(_RETIRES, None):
+            _operator(context).retire(old_primary)
         context.replicas.release(injection.number)
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
@@ -151,24 +197,30 @@ def _find_primary(context: FaultContext) -> str:
     return found[0]
 
 
-def _choose_standby(context: FaultContext, standbys: Sequence[str], is_calm: bool, tolerates_lag: bool = False) -> str:
-    """Return the standby that an operator would promote. Raises `ClusterError` if any choice might lose writes needlessly.
-
-    `is_calm` says that all standbys get the time to catch up, so that they need not be compared.
-    """
-    operator = _operator(context)
+def _require_running(context: FaultContext, standbys: Sequence[str]) -> None:
     for standby in standbys:
         if (state := context.cluster.state(standby)) != "up":
             raise ClusterError(f"nothing was promoted, because the standby {standby} was {state}")
-    candidates = list(filter(operator.can_promote, standbys))
-    progress = operator.progress(standbys) if len(standbys) > 1 else None
-    if progress is None and len(standbys) > 1 and not is_calm:
-        raise ClusterError(
-            "nothing was promoted, because reads did not show which standby has the newest writes: let the standbys serve "
-            "reads, or start only one of them"
-        )
-    if progress is None or tolerates_lag:
+
+
+def _progress(context: FaultContext, standbys: Sequence[str]) -> Mapping[str, int]:
+    """Return numbers that are higher for the standbys with newer writes. Empty if nothing shows that."""
+    operator = _operator(context)
+    return operator.progress(standbys) or operator.received_writes(standbys)
+
+
+def _choose_standby(context: FaultContext, standbys: Sequence[str], is_calm: bool) -> str:
+    """Return the standby that an operator would promote. Raises `ClusterError` if any choice might lose writes needlessly.
+
+    `is_calm` says that all standbys have had the time to catch up, so that they need not be compared.
+    """
+    _require_running(context, standbys)
+    candidates = list(filter(_operator(context).can_promote, standbys))
+    if len(standbys) == 1:
         return candidates[0]
+    progress = Counter(_progress(context, standbys))
+    if not progress and not is_calm:
+        raise ClusterError(_NOT_COMPARABLE)
     best, newest = (max(replicas, key=progress.__getitem__) for replicas in (candidates, standbys))
     if progress[best] < progress[newest]:
         raise ClusterError(f"{best} was not promoted, because {newest} had newer writes: give that a `promote` command")
@@ -179,8 +231,8 @@ def _is_disturbed(context: FaultContext, primary: str, standbys: Sequence[str]) 
     return any(context.links.claims_on(Link(primary, standby)) for standby in standbys)
 
 
-def _stop_for_switchover(context: FaultContext, number: int, primary: str, standbys: Sequence[str]) -> None:
-    cluster, operator = cast(RestartableCluster, context.cluster), _operator(context)
+def _wait_for_standbys(context: FaultContext, primary: str, standbys: Sequence[str]) -> None:
+    operator = _operator(context)
     timing.sleep(_REPLAY_SECONDS)
 
     def lag() -> int | None:
@@ -191,14 +243,13 @@ def _stop_for_switchover(context: FaultContext, number: int, primary: str, stand
     is_disturbed = _is_disturbed(context, primary, standbys)
     if not timing.wait_until(lambda: lag() == 0, _CATCH_UP_SECONDS, _POLL_SECONDS) and (lag() or is_disturbed):
         raise ClusterError(f"the switchover was called off, because no standby caught up with {primary}")
-    context.replicas.claim(number, {primary: ReplicaClaim.MAY_CRASH})
-    cluster.stop(primary, cluster.stop_settings(primary)[0] or "SIGTERM", MAX_STOP_SECONDS)
 
 
-def _promote(context: FaultContext, standby: str, old_primary: str) -> Evidence:
+def _promote(context: FaultContext, standby: str, old_primary: str, is_running: bool) -> Evidence:
     """Run the command, and wait for its effect. Raises `ClusterError` if it has none."""
     cluster, operator = cast(RestartableCluster, context.cluster), _operator(context)
     result = operator.promote(standby, old_primary)
+    operator.blocks_clients = False
     if result.is_interrupted:
         raise ClusterError(f"`promote` for {standby} {result}")
     seconds = cluster.ready_seconds if result.exit_code == 0 else _REPLAY_SECONDS
@@ -215,4 +266,6 @@ def _promote(context: FaultContext, standby: str, old_primary: str) -> Evidence:
         )
     operator.confirm(standby)
     sign = f"reports the role {cluster.leader_role}" if cluster.leader_role else "acknowledges writes"
-    return Evidence(True, f"{old_primary} is down, and {standby} {sign}", [{PROMOTED: standby, **result.as_json()}])
+    measurement = {PROMOTED: standby, LEFT_RUNNING: is_running, **result.as_json()}
+    state = "was left running" if is_running else "is down"
+    return Evidence(True, f"{old_primary} {state}, and {standby} {sign}", [measurement])

@@ -20,6 +20,7 @@ from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 _DEFAULT_SHARE = 0.25
 """If every response were lost, a caller would never get beyond the first message of a transaction."""
+_OVERTAKEN = "overtaken"
 
 
 class LoseResponseOptions(LinkFaultOptions):
@@ -39,6 +40,12 @@ class LoseResponseOptions(LinkFaultOptions):
         description=f"the fraction of responses that are lost; by default {_DEFAULT_SHARE}, except on links that are "
         "proxies, which can only lose every response",
     )
+    late: bool = Field(
+        default=False,
+        description="hold the affected requests back until the fault is healed, so that they arrive after newer requests "
+        "on other connections; this needs network namespaces",
+    )
+    omitted_if_empty = (*LinkFaultOptions.omitted_if_empty, "late")
 
 
 class LoseResponse(LinkFault):
@@ -47,7 +54,8 @@ class LoseResponse(LinkFault):
 
     The fault works with any protocol over TCP, including TLS: a response is the data that follows data from the side
     that opened the connection. Between simulated replicas, a response is the next message in the opposite direction.
-    The fault is verified with pings, and by counting the lost responses if the cluster has network namespaces.
+    The fault is verified with pings, and by counting the lost responses if the cluster has network namespaces. With
+    `late`, it takes effect only if a newer request has overtaken a held one.
     """
 
     name = "lose-response"
@@ -64,6 +72,10 @@ class LoseResponse(LinkFault):
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.share not in (None, 1) and not (run.hits_packets or run.cluster_kind.controls_messages):
             return f"{self.name}: the links of this cluster are proxies, which lose every response: leave out `share`"
+        if self.options.late and (run.cluster_kind.is_simulated or not run.hits_packets):
+            return f"{self.name}: holding requests back needs a local cluster with network namespaces: leave out `late`"
+        if self.options.late and self.options.share == 1:
+            return f"{self.name}: no request can overtake a `late` one if all are held back: lower `share`"
         return super().unsupported_reason(run)
 
     def ignored_options(self, run: RunContext) -> dict[str, str]:
@@ -86,13 +98,30 @@ class LoseResponse(LinkFault):
         measurements = measure_links(context, injection.links, injection.number, lambda link: expectation, faulty=True)
         return measurements.evidence("{} links lose the response to a ping")
 
+    def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
+        injection = super().inject(context, number, random)
+        if self.options.late:
+            injection.details[_OVERTAKEN] = _count_overtaken(context, injection)
+        return injection
+
+    def verify_overall(self, context: FaultContext, injection: Injection) -> Evidence | None:
+        if not self.options.late:
+            return None
+        count = _count_overtaken(context, injection) - injection.details[_OVERTAKEN]
+        return Evidence(count > 0, f"newer requests overtook {count} of the requests that were held back")
+
     @property
     def _share(self) -> float:
         return self.options.share or _DEFAULT_SHARE
 
     def _condition(self, rng: random.Random) -> Condition:
         mode = Mode.RESET_RESPONSE if self.options.connection == "reset" else Mode.DROP_RESPONSE
-        return Condition(mode, share=self._share)
+        return Condition(mode, share=self._share, holds_requests=self.options.late)
 
     def _severity(self) -> str:
-        return f"with a {self.options.connection} "
+        return f"with a {self.options.connection} {'and late requests ' if self.options.late else ''}"
+
+
+def _count_overtaken(context: FaultContext, injection: Injection) -> int:
+    hit = context.cluster.packets_hit() or {}
+    return sum(hit.get(str(link), {}).get(_OVERTAKEN, 0) for link in injection.links)

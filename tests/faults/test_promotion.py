@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from rashomon.faults import promotion, timing
-from rashomon.faults.cluster import ClusterError
+from rashomon.faults.cluster import ClusterError, Condition, Link, Mode
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, RunContext
 from rashomon.faults.scripts import ScriptResult
@@ -28,6 +28,10 @@ class OperatedCluster(FakeCluster):
         self.data_replicas = ["n1", "n2", "n3"]
         self.unfenced_outsiders: list[str] = []
         self.primary = "n1"
+        self.retired: list[str] = []
+        self.received: dict[str, int] = {}
+        self.blocks_clients = False
+        self.blocked_clients_during_command = False
         self.steps: list[str] = []
         self._positions = positions
         self._promotable = promotable
@@ -43,7 +47,14 @@ class OperatedCluster(FakeCluster):
         positions = self._positions
         return {replica: positions[int(replica[1]) - 1] for replica in replicas} if positions else None
 
+    def received_writes(self, standbys: Sequence[str]) -> dict[str, int]:
+        return self.received
+
+    def retire(self, old_primary: str) -> None:
+        self.retired.append(old_primary)
+
     def promote(self, standby: str, old_primary: str) -> ScriptResult:
+        self.blocked_clients_during_command = self.blocks_clients
         self.steps.append(f"promote {standby} while {old_primary} is {self.state(old_primary)}")
         self.primary = standby if self._works else self.primary
         return ScriptResult(0, "no such route")
@@ -83,13 +94,38 @@ def test_a_standby_is_not_promoted_if_one_without_a_command_is_ahead() -> None:
     assert "n3 had newer writes" in evidence.detail
 
 
+def test_without_reads_the_traffic_shows_the_newest_standby() -> None:
+    cluster = OperatedCluster(None)
+    cluster.received = {"n3": 4}
+    assert promote(cluster).measurements[0]["promoted"] == "n3"
+    assert not cluster.blocked_clients_during_command
+
+
+@pytest.mark.parametrize("after", ["crash", "switchover", "nothing"])
 @pytest.mark.parametrize("promotable", ["n2 n3", "n3"])
-def test_standbys_that_cannot_be_compared_are_promoted_only_in_a_switchover(promotable: str) -> None:
+def test_standbys_that_cannot_be_compared_first_get_the_time_to_catch_up(promotable: str, after: str) -> None:
     cluster = OperatedCluster(None, promotable)
+    assert promote(cluster, after=after).effective
+    assert (cluster.blocked_clients_during_command, cluster.blocks_clients) == (True, False)
+
+
+def test_standbys_that_can_neither_be_compared_nor_catch_up_are_not_promoted() -> None:
+    cluster = OperatedCluster(None)
+    context = FaultContext.for_cluster(cluster)
+    context.links.claim(1, {Link("n1", "n2"): Condition(Mode.DROP)})
     with pytest.raises(ClusterError, match="let the standbys serve reads"):
-        promote(cluster)
+        make_fault("promote", {}).inject(context, 2, random.Random(0))
     assert cluster.state("n1") == "up"
-    assert promote(cluster, after="switchover").effective
+
+
+def test_a_primary_that_is_left_running_keeps_its_clients_until_the_healing() -> None:
+    cluster = OperatedCluster([9, 5, 7])
+    fault, context = make_fault("promote", {"after": "nothing"}), FaultContext.for_cluster(cluster)
+    injection = fault.inject(context, 1, random.Random(0))
+    assert (cluster.steps[0], cluster.retired, cluster.blocks_clients) == ("promote n3 while n1 is up", [], False)
+    fault.heal(context, injection)
+    fault.heal(context, injection)
+    assert cluster.retired == ["n1"]
 
 
 def test_a_single_standby_needs_no_reads() -> None:

@@ -1,9 +1,10 @@
 """A store on ports of localhost whose operator promotes a standby. It reports no roles.
 
-python3 promoted_store.py PORT MODE STANDBY_PORT...   a primary. With MODE `sync`, a write waits for one standby
-python3 promoted_store.py PORT MODE                   a standby, which serves only reads
+python3 promoted_store.py PORT MODE STANDBY_PORT...   a primary. Unless MODE has `async`, a write waits for one standby
+python3 promoted_store.py PORT MODE                   a standby, which serves only reads, or none if MODE has `closed`
 
 POST /promote makes a standby a primary, POST /follow/PORT makes a replica a standby of PORT, and POST /add/PORT is its request.
+POST /fence makes a primary refuse writes.
 """
 
 from __future__ import annotations
@@ -46,11 +47,13 @@ class Store:
             time.sleep(0.01)
 
     def is_committed(self, length):
-        return MODE == "async" or max(self.copied_by_standby.values(), default=length) >= length
+        return "async" in MODE or max(self.copied_by_standby.values(), default=length) >= length
 
     def serve(self, method, name, argument, body):
         if name == "promote":
             self.is_primary = True
+        elif name == "fence":
+            self.is_primary = False
         elif name == "follow":
             self.is_primary, self.log, self.copied_by_standby = False, [], {}
             urlopen(f"http://localhost:{argument}/add/{PORT}", b"", 1).close()
@@ -60,7 +63,7 @@ class Store:
             if int(argument) <= len(self.log):
                 self.log[int(argument) :] = json.loads(body)
             return 200, len(self.log)
-        elif name == "kv" and (self.is_primary or method == "GET"):
+        elif name == "kv" and (self.is_primary or (method == "GET" and "closed" not in MODE)):
             return self.operate(method, argument, body)
         else:
             return 409, "not the primary"

@@ -7,7 +7,7 @@ old primary would return as a second primary, and a standby would serve the past
 from __future__ import annotations
 
 import operator
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from functools import partial
 
 from rashomon.faults import timing
@@ -31,6 +31,8 @@ class Promotions:
     def __init__(self, replicas: ReplicaSet, operate: Operate) -> None:
         self.reader_of_recent_keys: Callable[[], ReadWrites] = lambda: lambda replicas: None
         """Set by a run. The result reads the keys that had been changed last when it was created."""
+        self.received_writes: Callable[[Sequence[str]], Mapping[str, int]] = lambda standbys: {}
+        """Set by a run that records its traffic."""
         self.blocks_clients = False
         self._replicas = replicas
         self._operate = operate
@@ -64,9 +66,14 @@ class Promotions:
     def promote(self, standby: str, old_primary: str) -> ScriptResult:
         replicas = self._replicas
         replicas.promoted = ""
-        replicas.outsiders |= set(self.data_replicas) - {standby}
+        replicas.outsiders |= set(self.data_replicas) - {standby, old_primary}
         replicas.fenced |= {old_primary}
         return run_steps(self._operate("promote", standby, old_primary))
+
+    def retire(self, old_primary: str) -> None:
+        self._replicas.outsiders |= {old_primary}
+        if old_primary in self._replicas.fenced and self._replicas.state(old_primary) != "down":
+            self._replicas.kill(old_primary)
 
     def confirm(self, primary: str) -> None:
         replicas = self._replicas

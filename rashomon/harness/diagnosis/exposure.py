@@ -278,7 +278,7 @@ def _lacks_majority(replica: str, members: Sequence[str], partition: RecordedInj
 
 
 def _restarted_by(fault: RecordedInjection) -> list[str]:
-    is_down = recorded_fault_traits(fault.fault).target_state == "down"
+    is_down = fault.target_state == "down"
     return fault.targets if is_down or kind_of_injection(fault) in (RESTART, MEMBERSHIP) else fault.exited
 
 

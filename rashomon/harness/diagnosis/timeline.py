@@ -178,7 +178,7 @@ class Timeline:
     def pause(self, replica: str, first_ns: float, last_ns: float) -> RecordedInjection | None:
         """Return a fault that had paused a replica at some time between two others."""
         for fault in self._faults:
-            is_pause = recorded_fault_traits(fault.fault).target_state == "paused" and replica in fault.targets
+            is_pause = fault.target_state == "paused" and replica in fault.targets
             if is_pause and fault.begun_at <= last_ns and first_ns <= (fault.ended or first_ns):
                 return fault
         return None
@@ -200,7 +200,7 @@ class Timeline:
         stops = [
             Stop(replica, fault.began, _verb(fault), fault.healing_or_never)
             for fault in self._faults
-            if recorded_fault_traits(fault.fault).target_state == "down"
+            if fault.target_state == "down"
             for replica in fault.targets
         ]
         for role in self.roles:

@@ -10,6 +10,7 @@ from typing import Any, Literal, TypeGuard
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.partial_writes import FILE_SYSTEMS_BY_STATE, PartialFile
+from rashomon.faults.promotion import LEFT_RUNNING
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.crash_files import CrashFiles, read_crash_files
@@ -174,6 +175,12 @@ class RecordedInjection:
     def is_plain_restart(self) -> bool:
         """Whether the fault stops its targets together with a signal, and starts them again unchanged."""
         return recorded_fault_traits(self.fault).restarts_unchanged and not self.description.endswith(_ROLLING)
+
+    @property
+    def target_state(self) -> str | None:
+        """The state of the targets during the injection: `down`, `paused`, or None if they kept running."""
+        is_running = any(row.get(LEFT_RUNNING) for row in self.measurements)
+        return None if is_running else recorded_fault_traits(self.fault).target_state
 
     @property
     def acted_as(self) -> str:

@@ -33,6 +33,7 @@ from rashomon.harness.clusters.networks.outside import describe_unobserved
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.rescued_logs import rescuing_logs_to
 from rashomon.harness.diagnosis.acceptance.run import reviser_of_final_reads
+from rashomon.harness.diagnosis.explanation.packets.received_writes import count_received_writes
 from rashomon.harness.diagnosis.log_summary import describe_stall_from_logs
 from rashomon.harness.engine.idle_time import PhasesWithoutIdleTime
 from rashomon.harness.engine.monitor import (
@@ -293,6 +294,8 @@ class RealRun:
                 self.record.why_not_recorded = "the run has ballast"
             elif workload.has_unique_values or keeps_data():
                 finish = cluster.start_recording()
+                if cluster.promotions:
+                    cluster.promotions.received_writes = partial(count_received_writes, finish, history)
         except (ClusterError, NetworkError) as error:
             self.record.why_not_recorded = str(error)
         yield

@@ -204,6 +204,11 @@ class Description(DescriptionPart):
         "that may be promoted, as in `{n2: pg_ctl promote -D data/2}`. It runs in that replica's directory or "
         "container. With `start`, it runs like a step, with `$ME` and `$PORT`. The fault `promote` needs this key.",
     )
+    fences_old_primary: bool = Field(
+        default=False,
+        description="Whether the system itself, or its `promote` command, keeps a running primary from serving clients "
+        "once a standby has been promoted. A search then also promotes a standby without stopping the primary.",
+    )
     rejoin: str | dict[ReplicaName, str] = Field(
         default="",
         description="The command that makes a running replica follow the new primary, which is `$PRIMARY`, or `$PRIMARY_PORT` "
@@ -455,8 +460,9 @@ class Description(DescriptionPart):
                 raise validation_error(f"{replica} holds no data, so it cannot be promoted: name a standby", "promote")
         if self.promote and self.routers and self.leader_role is None:
             raise validation_error("behind a router, only its role shows the primary: add `leader_role`", "promote")
-        if self.rejoin and not self.promote:
-            raise validation_error("`rejoin` follows a promotion: add `promote`, or remove this key", "rejoin")
+        for key in ("rejoin", "fences_old_primary"):
+            if getattr(self, key) and not self.promote:
+                raise validation_error(f"`{key}` follows a promotion: add `promote`, or remove this key", key)
         return self
 
     @property

@@ -232,6 +232,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         "changes_members": bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset()),
         "survived_faults": parse_survived_faults(description.survives),
         "operator_commands": {"promote": description.promote, "rejoin": description.rejoin},
+        "fences_old_primary": description.fences_old_primary,
         "workload_defaults": queue_options(description, methods, document),
         "may_promise_less": not is_builtin and "consistency" not in description.model_fields_set,
         "needs_docker": bool(description.compose),

@@ -16,10 +16,16 @@ class Operated(Protocol):
 
     operator_commands: Mapping[OperatorCommand, str | Mapping[str, str]]
     """The command for all replicas, or the command of each."""
+    fences_old_primary: bool
 
 
 def can_promote(system: System) -> bool:
     return isinstance(system, Operated) and bool(system.operator_commands["promote"])
+
+
+def fences_old_primary(system: System) -> bool:
+    """Return whether the system promises to survive a promotion while its primary runs."""
+    return isinstance(system, Operated) and system.fences_old_primary
 
 
 def command_of(system: System, name: OperatorCommand, replica: str) -> str:

@@ -113,3 +113,30 @@ def test_the_old_primary_serves_again_after_a_switchover_and_its_rejoin(tmp_path
         "n2",
         "n3",
     }
+
+
+@pytest.mark.parametrize(
+    ("fencing", "verdict"), [(post("8001/fence"), "valid"), ("true", "violation")], ids=["fenced", "not fenced"]
+)
+def test_a_primary_that_keeps_running_has_to_be_fenced(tmp_path: Path, fencing: str, verdict: str) -> None:
+    command = f"{fencing} && {post('$PORT/promote')}"
+    path = describe(tmp_path, "closed", "linearizable", promote=command, fences_old_primary=True)
+    results, (promotion,) = run(
+        tmp_path, path, [{"promote": {"after": "nothing", "at_seconds": [2], "for_seconds": 4}}]
+    )
+    assert (results["verdict"], promotion.proof, promotion.target_state) == (verdict, "verified", None)
+    assert promotion.healing_detail == "the old primary n1 stays down"
+
+
+def test_the_traffic_shows_the_newest_of_two_standbys_that_serve_no_reads(tmp_path: Path) -> None:
+    path = describe(tmp_path, "closed", "linearizable", promote=post("$PORT/promote"))
+    isolate_n2 = {"partition": {"shape": "isolate", "target": "n2", "at_seconds": [2], "for_seconds": 8}}
+    results, (promotion,) = run(tmp_path, path, [isolate_n2, DURING_PARTITION[1]])
+    assert (results["verdict"], promotion.measurements[0]["promoted"]) == ("valid", "n3")
+
+
+@pytest.mark.parametrize(("mode", "verdict"), [("closed", "valid"), ("closed-async", "violation")])
+def test_standbys_that_serve_no_reads_are_promoted_during_a_partition(tmp_path: Path, mode: str, verdict: str) -> None:
+    path = describe(tmp_path, mode, "linearizable", promote=post("$PORT/promote"))
+    results, (promotion,) = run(tmp_path, path, DURING_PARTITION)
+    assert (results["verdict"], promotion.proof) == (verdict, "verified")

@@ -25,7 +25,7 @@ from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
 WIRE = EXECUTABLES_DIRECTORY / "wire.py"
-NEIGHBORS = ("sql_text", "redis_commands", "statements", "exchanges", "packet_log")
+NEIGHBORS = ("sql_text", "redis_commands", "statements", "exchanges", "late_requests", "packet_log")
 # An ordinary user may have no access to the directory of these files, so the program contains their text.
 WIRE_PROGRAM = f"""
 import sys, types

@@ -40,7 +40,7 @@ from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system, reject_ignored_keys
 from rashomon.harness.systems.http.request import HttpRequest
 from rashomon.harness.systems.place import Place
-from rashomon.harness.systems.promotion_commands import command_of
+from rashomon.harness.systems.promotion_commands import command_of, fences_old_primary
 from rashomon.harness.systems.start_lines.scripts import LineScript
 from rashomon.harness.workloads.register import Register
 from rashomon.simulation.maelstrom.system import MaelstromOptions
@@ -114,7 +114,7 @@ DEPENDENT: list[dict[str, Any]] = [
     CLIENTS["client"] | {"options": {"entries": 1000}, "search_options": {"entries": 5}},
     CLIENTS["client"] | {"delivery": "at-least-once"},
     CLIENTS["http"] | {"role_port": 81},
-    CLIENTS["client"] | {"promote": "promote", "rejoin": {"n1": "follow"}},
+    CLIENTS["client"] | {"promote": "promote", "rejoin": {"n1": "follow"}, "fences_old_primary": True},
 ]
 """Keys that need other keys."""
 MONITORED: dict[str, Any] = {
@@ -307,7 +307,7 @@ def observe(system: ExternalSystem) -> list[object]:
     seen += [system.replicas, system.parts, system.addresses, system.services(1), getattr(system, "compose_path", None)]
     seen += [system.leader_role, system.record_name, system.survived_faults, system.ready_seconds]
     seen += [system.maintenance, system.search_options, description.measured]
-    seen += [command_of(system, "promote", "n1"), command_of(system, "rejoin", "n1")]
+    seen += [command_of(system, "promote", "n1"), command_of(system, "rejoin", "n1"), fences_old_primary(system)]
     seen += [system.consistency, system.may_promise_less, system.workload_defaults]
     seen += [system.stale_seconds(options), system.isolation_level(options), system.client_command]
     seen.append(system.client_interface.fitted_load(ClientsSpec().model_dump(), 3))

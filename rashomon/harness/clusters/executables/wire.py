@@ -23,7 +23,7 @@ namespace of n1. Each input line is then a request, and gets a response line wit
 
     {"id": 1, "rules": {"n1->n2": {"requests": ...}}}         replace all rules; `requests` and `responses` have the fields
                                                               of `Condition` and `PacketFaults`, and `losses` has the
-                                                              share of lost responses by mode
+                                                              share of lost responses by mode; `late` has that of held requests
     {"id": 2, "ping": ["n1", "n2", 0.5]}                      connect from n1 to n2, and wait up to 0.5 s for an echo
     {"id": 3, "probe": ["n1", "n2", 100, 0.2, false]}         send 100 probe messages, which may be delayed by 0.2 s
     {"id": 4, "counts": true}                                 count the affected packets by link and effect, and the
@@ -36,7 +36,7 @@ namespace of n1. Each input line is then a request, and gets a response line wit
     {"id": 8, "follow": true}                                 from now on, read all connections, also between watches
     {"id": 9, "refusals": true}                               list the links with new refused connections, while watching
     {"id": 10, "record": true}                                from now on, keep the latest packets (`packet_log.py`)
-    {"id": 11, "save": "/tmp/packets"}                        write these packets to a new file, and stop keeping packets
+    {"id": 11, "save": "/tmp/packets"}                        write these packets to a new file
     {"id": 12, "used": true}                                  list the links with packets since the last such request
 """
 
@@ -63,10 +63,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
 if TYPE_CHECKING or __package__:
-    from rashomon.harness.clusters.executables import exchanges, packet_log
+    from rashomon.harness.clusters.executables import exchanges, late_requests, packet_log
 else:
     sys.path.append(str(Path(__file__).parent))
     import exchanges
+    import late_requests
     import packet_log
 
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
@@ -147,6 +148,7 @@ class PacketForwarder:
         self.numbers = itertools.count()
         self.log: packet_log.PacketLog | None = None
         self.tracker = exchanges.ExchangeTracker(self.deliver, self.reset_both_ends, self.call_at, self.counts)
+        self.late = late_requests.LateRequests(self.deliver, self.reset_sender, self.call_at, self.counts)
 
     # Setup
 
@@ -199,7 +201,8 @@ class PacketForwarder:
             if self.forwarder:
                 self.open_port(destination, packet[start + 2 : start + 4], self.forwarder)
         has_rule = self.rules and ((source, destination) in self.rules or (destination, source) in self.rules)
-        is_examined = has_rule or self.upstreams or self.tracker.recorder or self.tracker.follows_always
+        is_followed = self.tracker.recorder or self.tracker.follows_always or self.late.packets_by_connection
+        is_examined = has_rule or self.upstreams or is_followed
         if self.log:
             self.log.add(time.monotonic_ns(), packet_log.SENT if is_examined else _PASSED, packet)
         if is_examined:
@@ -255,13 +258,9 @@ class PacketForwarder:
         rule = self.rules.get(link)
         is_probe = packet[9] == _UDP and ports[2:] in self.probe_ports
         self.is_measurement = is_probe or _ECHO in (ports[:2], ports[2:])
-        losses = rule["losses"] if rule else {}
-        if packet[9] == _TCP and (losses or self.tracker.recorder or self.tracker.follows_always):
-            key = _reversed(addresses, ports) if is_response else addresses + ports
-            part: exchanges.Part = "response" if is_response else "request"
-            name = self.link_name(link)
-            if self.tracker.withholds(key, name, part, packet, losses, is_measurement=self.is_measurement):
-                return
+        key = _reversed(addresses, ports) if is_response else addresses + ports
+        if packet[9] == _TCP and self.withholds(key, link, is_response, packet):
+            return
         if rule is None:
             self.write(target, packet)
             return
@@ -276,6 +275,22 @@ class PacketForwarder:
             self.call_at(due, lambda: self.write(target, packet))
         elif due is not None:
             self.write(target, packet)
+
+    def withholds(self, key: bytes, link: LinkAddresses, is_response: bool, packet: bytes) -> bool:
+        """Return whether a TCP packet belongs to a message that is held back, or to a lost response."""
+        rule = self.rules.get(link)
+        losses, late = (rule["losses"], rule["late"]) if rule else ({}, {})
+        if self.is_measurement:
+            losses = late | losses  # a ping loses its response, but is never held
+        elif late or self.late.packets_by_connection:
+            is_request = not is_response and bool(exchanges.payload(packet))
+            if self.late.withholds(key, self.link_name(link), packet, is_request, late):
+                return True
+        if not (losses or self.tracker.recorder or self.tracker.follows_always):
+            return False
+        part: exchanges.Part = "response" if is_response else "request"
+        name = self.link_name(link)
+        return self.tracker.withholds(key, name, part, packet, losses, is_measurement=self.is_measurement)
 
     def severity(self, link: LinkAddresses) -> tuple[bool, bool]:
         """Rank the two links of a connection to a proxy: a link that is cut comes first, and then one with another fault."""
@@ -310,7 +325,7 @@ class PacketForwarder:
         if mode == "refuse":
             self.count(link, "reset")
             if not packet[start + 13] & _RST:
-                self.write(self.devices[packet[12:16]], _reset(packet, start))
+                self.reset_sender(packet)
             return False
         is_trigger = mode == "reset" and _has_data(packet, start) and (rule["resets_any_data"] or not is_response)
         if is_trigger and random.random() < rule["share"]:
@@ -361,9 +376,11 @@ class PacketForwarder:
         self.write(self.devices[packet[16:20]], packet)
 
     def reset_both_ends(self, packet: bytes) -> None:
-        start = (packet[0] & 15) * 4
-        self.write(self.devices[packet[16:20]], _reset(packet, start, forward=True))
-        self.write(self.devices[packet[12:16]], _reset(packet, start))
+        self.write(self.devices[packet[16:20]], _reset(packet, (packet[0] & 15) * 4, forward=True))
+        self.reset_sender(packet)
+
+    def reset_sender(self, packet: bytes) -> None:
+        self.write(self.devices[packet[12:16]], _reset(packet, (packet[0] & 15) * 4))
 
     def link_name(self, link: LinkAddresses) -> str:
         return f"{self.names[link[0]]}->{self.names[link[1]]}"
@@ -534,7 +551,7 @@ class PacketForwarder:
 
     def save_log(self, path: Path) -> dict[str, Any]:
         """Write the recorded packets to a file, and return the fields of the response."""
-        log, self.log = self.log or packet_log.PacketLog(), None
+        log = self.log or packet_log.PacketLog()
         try:
             with path.open("xb") as file:
                 file.writelines(log.blocks())
@@ -558,6 +575,7 @@ class PacketForwarder:
             self.rules[self.addresses[source_name], self.addresses[target_name]] = rule
             if rule["losses"] or "drop" in (rule["requests"]["mode"], rule["responses"]["mode"]):
                 cut.add(name)
+        self.late.release([name for name, rule in rule_by_name.items() if rule["late"]])
         if not self.tracker.recorder:
             self.tracker.keep_only(lambda connection: connection.hangs and connection.link in cut)
 

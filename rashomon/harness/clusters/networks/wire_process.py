@@ -280,7 +280,9 @@ class WireNetwork:
 
 def _rule(condition: Condition, packets: PacketFaults) -> dict[str, Any]:
     """Convert a link's state to a rule for `wire.py`."""
-    rule: dict[str, Any] = {"losses": {loss.mode.value: loss.share for loss in condition.response_losses}}
+    rule: dict[str, Any] = {"losses": {}, "late": {}}
+    for loss in condition.response_losses:
+        rule["late" if loss.holds_requests else "losses"][loss.mode.value] = loss.share
     for stream in STREAMS:
         effect = condition.in_stream(stream)
         rule[stream] = {**asdict(packets.in_stream(stream)), **asdict(effect), "mode": effect.mode.value}

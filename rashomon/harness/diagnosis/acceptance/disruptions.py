@@ -170,7 +170,7 @@ def _interruption(run: RunEvidence, writes: Sequence[HistoryOperation], handover
     tried = [write for write in writes if write.replica in others and fault.began <= write.call_ns < noticed_ns]
     calls = [write.call_ns for write in tried]
     acknowledged = sorted(write.return_ns or 0 for write in tried if write.type == "ok")
-    is_stopped = old in fault.targets and recorded_fault_traits(fault.fault).target_state is not None
+    is_stopped = old in fault.targets and fault.target_state is not None
     gaps = []
     for first_ns, last_ns in pairwise([fault.began, *acknowledged]):
         if last_ns > noticed_ns or (last_ns > fault.healing_or_never and run.timeline.may_lead(old, last_ns)):

@@ -16,7 +16,6 @@ from typing import Any, Protocol
 
 from rashomon.harness.diagnosis.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
 from rashomon.harness.diagnosis.fault_timeline import replica_order
-from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.message_bodies import payload
 from rashomon.harness.text import counted, list_names
@@ -93,7 +92,7 @@ class MissingUpdate:
         """Return a fault that hit the node, or its link to the origin, between the update's request and its acknowledgment."""
         links = {f"{self.origin}->{self.node}", f"{self.node}->{self.origin}"}
         for fault in self.traffic.faults if self.acknowledged_ns is not None else ():
-            hits_process = recorded_fault_traits(fault.fault).target_state is not None and self.node in fault.targets
+            hits_process = fault.target_state is not None and self.node in fault.targets
             overlaps = fault.begun_at <= (self.acknowledged_ns or 0) and self.added_ns <= (fault.ended or self.added_ns)
             if overlaps and fault.may_have_had_effect and (hits_process or links & {*fault.links}):
                 return fault
