@@ -30,6 +30,13 @@ class ServiceMap:
     """The services that only `service NAME` selects, because their name has another meaning as a target."""
     unavailable: Mapping[str, str] = field(default_factory=dict)
     """For each service of the file that faults cannot affect, a clause that gives the reason."""
+    toxiproxies: frozenset[str] = frozenset()
+    """The `others` that run Toxiproxy, which only carries the links between the remaining containers."""
+
+    @property
+    def may_be_application(self) -> bool:
+        """Whether a container other than the replicas may have data, or a part in handling requests."""
+        return not self.toxiproxies.issuperset(self.others)
 
     def resolve(self, name: str) -> tuple[str, ...]:
         """Return the containers that a name such as `api`, `worker-2` or `service primary` refers to, if any."""

@@ -93,7 +93,7 @@ class Formation:
         """Yield what the whole run has shown about the roles. In an application, other services have the data."""
         cluster = self._cluster
         leaders = cluster.backends if cluster.routers else self.roles.possible_leaders
-        may_be_application = cluster.services.others and not cluster.leader_role and len(leaders) > 1
+        may_be_application = cluster.services.may_be_application and not cluster.leader_role and len(leaders) > 1
         has_no_roles = not cluster.leader_role if cluster.routers else len(cluster.serving_replicas) == 1
         if has_no_roles or cluster.system.is_attached or may_be_application:
             return

@@ -250,7 +250,7 @@ class Measurement:
     def _is_plain_sql(self) -> bool:
         """Whether all replicas are SQL servers. A standby does not promote itself just because it talks to the primary."""
         cluster = self.cluster
-        has_others = cluster.services.others or any(line.shared_ports for line in self._description.start)
+        has_others = cluster.services.may_be_application or any(line.shared_ports for line in self._description.start)
         return bool(self._description.sql) and cluster.serving_replicas == cluster.replicas and not has_others
 
     def _has_heartbeats(self) -> bool:

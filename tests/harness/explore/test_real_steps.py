@@ -16,8 +16,11 @@ from rashomon.harness.diagnosis.explanation.request_steps import StepFinding, at
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.earlier_formats import add_missing_damage, read_state
 from rashomon.harness.explore.real.findings import count_attempt
+from rashomon.harness.explore.real.point_runs import point_run
 from rashomon.harness.explore.real.resume import campaign_path, new_state, save_state
+from rashomon.harness.explore.real.runner import can_be_measured
 from rashomon.harness.explore.real.search import Search
+from rashomon.harness.explore.real.steps import step_runs
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.request_steps import Exchange, TriedStep, describe_step, watched_request
 from tests.support.manual import STORE_DESCRIPTION
@@ -365,3 +368,22 @@ def test_a_wrong_step_is_rejected(tmp_path: Path, faults: list[Any], problem: st
     (tmp_path / "shop.yaml").write_text(DESCRIPTION % "")
     with pytest.raises(BadInput, match=problem):
         parse_campaign({"systems": "shop.yaml", "faults": {"steps": faults}}, tmp_path / "steps.yaml")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("image", "is_store"), [("ghcr.io/shopify/toxiproxy:2.13.0", True), ("postgres", False)])
+def test_a_store_behind_its_own_toxiproxy_is_no_application(tmp_path: Path, image: str, is_store: bool) -> None:
+    services = {"store": {"image": "a", "deploy": {"replicas": 3}}, "other": {"image": image}}
+    (tmp_path / "compose.yaml").write_text(json.dumps({"services": services}))
+    operations = {"read": {"request": "GET /{key}", "result": ""}, "write": {"request": "PUT /{key}/{value}"}}
+    description = {"compose": "compose.yaml", "replicas": ["store"], "http": {"port": 80, "operations": operations}}
+    (tmp_path / "store.yaml").write_text(json.dumps(description))
+    subjects = subjects_of(tmp_path / "store.yaml")
+    (plan,) = Search(subjects, new_state(subjects, 1)).plans
+    assert bool(step_runs(plan, ())) != is_store
+    assert can_be_measured(plan) == is_store
+
+    (tmp_path / "plan.yaml").write_text("{systems: store.yaml, faults: [kill: {target: one}]}")
+    subjects = subjects_of(tmp_path / "plan.yaml")
+    (plan,) = Search(subjects, new_state(subjects, 1)).plans
+    assert bool(point_run(plan, "one replica crashes at each point", 10, 1)) == is_store

@@ -42,7 +42,7 @@ def point_run(
         return None
     options = item[run.fault]
     if options.get("target") == "one":
-        if subject.services.others:
+        if subject.services.may_be_application:
             return None  # without a target, the fault would hit these services too
         del options["target"]
     hits_only_replicas = options.get("target") == "all"
@@ -78,7 +78,9 @@ def point_run(
 def _is_only_service(subject: Subject) -> bool:
     """Return whether there is nothing to crash but a single replica, which the runs that are alone may crash."""
     return (
-        subject.can_be_alone and not subject.services.others and subject.allowed("kill", {"target": "all"}) is not None
+        subject.can_be_alone
+        and not subject.services.may_be_application
+        and subject.allowed("kill", {"target": "all"}) is not None
     )
 
 

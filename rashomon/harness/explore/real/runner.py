@@ -504,7 +504,7 @@ def can_be_measured(plan: Plan) -> bool:
         return False
     case = subject.cases[0]
     has_outages = any(subject.allowed(fault, {}) for fault in DEFAULT_FAULTS if fault_traits(fault).outage_phrase)
-    may_be_application = subject.services.others and not system.leader_role
+    may_be_application = subject.services.may_be_application and not system.leader_role
     return has_outages and case.replicas > 1 and not (case.cluster_kind.is_simulated or may_be_application)
 
 

@@ -57,7 +57,7 @@ def step_runs(plan: Plan, exchanges: Sequence[Exchange]) -> dict[str, RunChoice]
     There are none unless the system is an application: it keeps records, or has services other than its replicas.
     """
     subject = plan.subject
-    is_application = subject.workloads and (subject.services.others or _application_workloads(subject))
+    is_application = subject.workloads and (subject.services.may_be_application or _application_workloads(subject))
     if subject.explore.triggers == {} or not is_application:
         return {}
     # Any step makes a run watch a request. The campaign may not allow the first choice.
