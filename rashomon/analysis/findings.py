@@ -12,7 +12,6 @@ from rashomon.analysis.saved_runs import find_run
 from rashomon.analysis.stored_setup import StoredSetup
 from rashomon.harness.checkers import guarantees
 from rashomon.harness.checkers.result import ReplicaExit
-from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.diagnosis.acceptance.entries import narrowest_entries
 from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
@@ -41,10 +40,7 @@ _ACTION_BY_KIND = {
     POWER_LOSS: "cut the power of {}",
     PAUSE: "pause {}",
 }
-_DESIGN_BY_ANOMALY = {
-    REPLICA_BEHIND: "If a replica may lack a write forever, the line `converges: false` in the description declares that.",
-    NO_PROGRESS: "If an operator has to act after such a fault, the description's `recover` script can take that step.",
-}
+_RECOVER = "If an operator has to act after such a fault, the description's `recover` script can take that step."
 
 _MAX_LINES_BEFORE = 24
 _MAX_LINES_AFTER = 16
@@ -167,9 +163,10 @@ def _from_state(label: str, saved: RealFinding, index: int | None) -> AnalyzedFi
 
 
 def _describe_design(saved: RealFinding) -> str:
-    if line := narrowest_entries(saved.behaviors):
-        return f"If this is known, the line `{line}` in the description accepts it. Fill in the reason."
-    return _DESIGN_BY_ANOMALY.get("".join(saved.anomalies[:1]), "")
+    sentences = [_RECOVER] if saved.anomalies[:1] == [NO_PROGRESS] else []
+    if line := saved.accept_line or narrowest_entries(saved.behaviors):
+        sentences.append(f"If this is known, the line `{line}` in the description accepts it. Fill in the reason.")
+    return " ".join(sentences)
 
 
 def _examples(state: SearchState, finding: AnalyzedFinding) -> list[tuple[str, int]]:

@@ -45,11 +45,12 @@ from rashomon.faults.membership import without_requirements
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.guarantees import READS_CURRENT
-from rashomon.harness.diagnosis.acceptance.entries import narrowest_entries, summarize_accepted
+from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.consistency import consistency_as_json
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput
 from rashomon.harness.explore.budget import ExplorationBudget
 from rashomon.harness.explore.real.accepted import accepted_damage
+from rashomon.harness.explore.real.accepted_repeats import repeats_of_accepted
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.estimate import predict_trials
 from rashomon.harness.explore.real.preliminary import PreliminaryCluster
@@ -120,7 +121,8 @@ def explore_real(
             publish_blocked(title, code, campaign_directory(results, first.campaign), fields)
             return code
         with _open_search(subjects, seed, results, is_selection=only is not None) as (directory, resumption):
-            search = Search(subjects, resumption.state, resumption.regressions)
+            regressions = [*resumption.regressions, *repeats_of_accepted(subjects, campaign)]
+            search = Search(subjects, resumption.state, regressions)
             runs_before = len(resumption.state.runs)
             findings_before = len(resumption.state.findings)
             search.state.set_aside_earlier_doubts()
@@ -446,7 +448,7 @@ def _summarize(title: str, search: Search, tallies: Sequence[Tally], directory: 
         ]
         if not finding.is_final:
             lines.append(finding.reproduction)
-        lines += filter(None, [narrowest_entries(finding.behaviors)])
+        lines += filter(None, [finding.accept_line])
         lines.append(f"run again: {repeat_command(search, number, directory, campaign)}")
         heading = f"Finding {number + 1}: {headline_of(finding)}"
         summary.sections.append(_finding_section(heading, lines, finding, tallies[finding.subject]))

@@ -126,6 +126,8 @@ class Damage:
     """What `accept` would have to cover for all these findings. Empty if no entry can accept one of them."""
     model: str = field(default="", compare=False)
     """The consistency model that the first finding contradicts, such as `linearizable`. Empty if it concerns none."""
+    error: str = field(default="", compare=False)
+    """If the first finding is a crash, how the replica ended, and the words of its error that are the same in every run."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -11,6 +11,10 @@ from rashomon.harness.explore.real.accepted import accepted_damage
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding
 
+_NO_LONGER_SEEN = (
+    "no longer seen: {}, in its repeat or any other run of this invocation. If it is fixed, remove the entry"
+)
+
 
 def headline_of(finding: RealFinding) -> str:
     if finding.is_final:
@@ -34,5 +38,8 @@ def describe_changes(search: Search, findings_before: int) -> Iterator[str]:
         yield f"{label}: earlier finding {earlier.number + 1}, {', '.join(earlier.finding.anomalies)}"
     for number, subject in enumerate(search.subjects):
         damage = accepted_damage(state, number)
-        for line in (*summarize_accepted(damage), *describe_unmatched(subject.cases[0].accept, damage)):
+        entries = subject.cases[0].accept
+        gone = [entry for entry in entries if search.has_occurred_by_entry.get(str(entry)) is False]
+        unmatched = describe_unmatched((entry for entry in entries if entry not in gone), damage)
+        for line in (*summarize_accepted(damage), *unmatched, *map(_NO_LONGER_SEEN.format, gone)):
             yield f"{line} ({subject.name})" if search.subjects[1:] else line

@@ -12,7 +12,6 @@ from rich.markup import escape
 from rashomon.cli.output.early_findings import EarlyFindings
 from rashomon.cli.output.real_progress import describe_finding, print_cause, result_of
 from rashomon.cli.output.terminal import print_indented, print_line, print_plain
-from rashomon.harness.diagnosis.acceptance.entries import narrowest_entries
 from rashomon.harness.explore.real.resume import campaign_path
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import RealFinding
@@ -130,7 +129,7 @@ class FindingPrinter:
             parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
             parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
             out.print(f"  {'; '.join(parts)}", markup=False)
-        if line := narrowest_entries(finding.behaviors):
+        if line := finding.accept_line:
             print_plain(out, f"  {line}")
         if (report := Path(finding.folder) / "report.html").exists():
             print_plain(out, f"  report: {report}")

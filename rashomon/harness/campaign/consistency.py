@@ -78,10 +78,13 @@ def suggest_eventual_consistency(case: RunSpec, anomalies: Collection[str]) -> s
     has_alternative = Linearizable.name in checker_names(case) and (
         workload.eventual_checker or workload.eventual_workload
     )
-    if not (has_alternative and make_system(case.system.name).may_promise_less):
+    system = make_system(case.system.name)
+    if not (has_alternative and system.may_promise_less) or system.stale_seconds(case.system.options) == math.inf:
         return None
+    other = "" if workload.eventual_checker else f", and use the workload {workload.eventual_workload!r}"
     return (
-        f"If {short_name(case.system.name)} may return stale reads, add the line `consistency: eventual` to its description. "
+        f"If {short_name(case.system.name)} may return stale reads, add the line `consistency: eventual` to its "
+        f"description{other}. "
         "They are then only measured, and lost data is still a violation. "
         "If the system has an option for consistent reads, you can also test it with that option."
     )

@@ -56,7 +56,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 import yaml
-from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 
 from rashomon.harness.campaign.case_names import with_unique_names
 from rashomon.harness.campaign.cases import MAX_CASES, CampaignEntry, make_cases, split_parts
@@ -73,6 +73,7 @@ from rashomon.harness.checkers.run.availability import Availability
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.sources import is_description_path, source_of
+from rashomon.harness.spec.accept import AcceptEntry
 from rashomon.harness.spec.run import (
     RunSpec,
 )
@@ -98,6 +99,7 @@ LATEST = "latest"
 SEARCH_STATE = "explore-real.json"
 """The file of a search on real replicas, next to which it saves a campaign for each finding."""
 _REPLICAS_OF_DESCRIPTION = 3
+_ACCEPT = TypeAdapter(dict[str, list[AcceptEntry]])
 _EXAMPLES_BY_PATTERN = {
     "failover": "failover_seconds: 3",
     "(msgs|messages).per.op": "msgs_per_op: 30",
@@ -123,6 +125,10 @@ class _File(BaseModel):
         "digits, `.`, `_` and `-`, and cannot be `latest`. The default is the file's name without its extension.",
     )
     description: str = Field(default="", description="A sentence on what the campaign tests.")
+    symptoms: list[dict[str, Any]] = Field(
+        default=[],
+        description="In the file of a finding, the facts by which an entry of `accept` recognizes that finding.",
+    )
     cases: list[dict[str, Any]] = Field(
         default=[],
         description="A list of entries, each of which is a separate matrix of cases. An entry inherits missing keys from "
@@ -306,7 +312,7 @@ def campaign_entries(path: Path, is_simulated: bool = False) -> list[dict[str, A
     top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
     entries = [locate_systems({**top, **entry}, path.parent) for entry in document.data.get("cases") or [{}]]
     return [
-        {"name": _to_campaign_name(cases[0].campaign), **entry, "systems": system}
+        {"name": _to_campaign_name(cases[0].campaign), **_with_symptoms(entry, path.parent), "systems": system}
         for entry in entries
         for system in to_list(entry["systems"])
     ]
@@ -400,7 +406,7 @@ def _cases_of(document: Document, overrides: Overrides) -> tuple[list[RunSpec], 
             place_in_file = partial(_place_in_file, entry if file.cases else {}, number, system_number)
             try:
                 reject_misplaced_limits(merged)
-                merged, parts = split_parts(merged)
+                merged, parts = split_parts(_with_symptoms(merged, path.parent))
                 checked = CampaignEntry.model_validate(merged)
                 on_case = partial(effects.add_case, place_in_file)
                 specs += make_cases(name, checked, entry, parts, MAX_CASES - len(specs), on_case)
@@ -408,6 +414,13 @@ def _cases_of(document: Document, overrides: Overrides) -> tuple[list[RunSpec], 
                 problem, key_path = explain(error, CampaignEntry)
                 raise document.error(problem, place_in_file(key_path)) from error
     return with_unique_names(specs), effects
+
+
+def _with_symptoms(entry: dict[str, Any], directory: Path) -> dict[str, Any]:
+    """Return the campaign entry with the symptoms of the findings that it accepts, so that it no longer needs their files."""
+    if accept := _ACCEPT.validate_python({"accept": entry.get("accept", [])})["accept"]:
+        return {**entry, "accept": [item.with_symptoms(directory).model_dump() for item in accept]}
+    return entry
 
 
 def _place_in_file(own_keys: Mapping[str, Any], number: int, system_number: int, key_path: KeyPath) -> KeyPath:

@@ -26,7 +26,7 @@ class Behavior:
     kind: str
     """The key of such an entry, such as `lost_before`."""
     name: str = ""
-    """The event that has lost a write, the root error of a failed start, or an SQL level."""
+    """The event that has lost a write, the root error of a failed start, an SQL level, or the anomaly of a finding."""
     seconds: float = 0.0
     """The time between that event and the write's acknowledgment, or the staleness of a read."""
     parts: list[str] = field(default_factory=list)
@@ -51,6 +51,10 @@ class AcceptedDamage:
     """The match with the longest time."""
     count: int = 0
     """The number of writes, deletes, reads or findings."""
+    were_all_down: bool = False
+    """For an entry that names a finding's file, this field and the next two are those of the matched `Damage`."""
+    cause: str = ""
+    error: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -75,5 +79,7 @@ class Diagnosis:
     """Whether one of those faults stopped all replicas."""
     cause: FindingCause | None = None
     """None unless the run has evidence of a cause."""
+    error: str = ""
+    """For a crash, how the replica ended, and the words of its error that are the same in every run."""
     behaviors: list[Behavior] = field(default_factory=list, compare=False)
     """What `accept` would have to cover to accept the finding. Empty if no entry can, and in earlier versions."""

@@ -440,6 +440,7 @@ def find_damage(
             met=exposure.circumstances(faults) if exposure and faults else None,
             behaviors=diagnosis.behaviors,
             model=decided_model(check) if contradicts_model else "",
+            error=diagnosis.error,
         )
     return sorted(damage_by_key.values(), key=lambda damage: (severity_rank(damage.guarantee), damage.finding))
 

@@ -41,6 +41,7 @@ from rashomon.harness.history.faults import AFTEREFFECT_NS, RecordedInjection
 from rashomon.harness.history.functions import READS
 from rashomon.harness.history.operations import HistoryOperation, indexed, pair_events
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.death import error_signature, quoted_error
 from rashomon.harness.workloads import WORKLOADS
 
 _LOW_COUNTER = "counter too low"
@@ -136,6 +137,7 @@ class _Diagnoser:
             fault_numbers=[fault.number for fault in faults],
             were_all_down=any(stops_all(fault, run.replicas) for fault in faults),
             cause=cause,
+            error=_error_of(finding),
         )
 
     def _guarantee(self, check: CheckResult, finding: Finding) -> str:
@@ -182,6 +184,12 @@ class _Diagnoser:
         if _misses_own_operation(finding):
             return any(map(_misses_own_operation, self._stale_reads))
         return bool(self._stale_reads) or not has_faults
+
+
+def _error_of(finding: Finding) -> str:
+    if (crash := finding.replica_exit) is None:
+        return ""
+    return f"{crash.status} {error_signature(quoted_error(crash.error).line)}".strip()
 
 
 def _period_of_proof(finding: Finding) -> tuple[float, float]:

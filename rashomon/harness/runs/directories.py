@@ -32,10 +32,12 @@ _MAX_NAME_LENGTH = 80
 
 
 def referenced_files(description: Path) -> list[Path]:
-    """Return the files that a system description uploads, or refers to through `$HERE`, as in `$HERE/store.py`."""
+    """Return the files that a system description uploads, lists under `accept`, or refers to as in `$HERE/store.py`."""
     files = {description.parent / name for name in _REFERENCED_FILE.findall(description.read_text("utf-8"))}
     with suppress(BadDescription):
-        files.update(load_external_system(str(description)).uploaded_files())
+        system = load_external_system(str(description))
+        files.update(system.uploaded_files())
+        files.update(description.parent / entry.finding for entry in system.description.accept if entry.finding)
     return sorted(files)
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
+from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, Limits
 from rashomon.harness.checkers.consistency import Consistency
@@ -17,8 +17,8 @@ from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.conditions import Circumstances, Conditions, decide
 from rashomon.harness.checkers.run.stored_outcome import reject_shortened_history, stored_circumstances
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
-from rashomon.harness.diagnosis.acceptance.run import RunAcceptance
-from rashomon.harness.diagnosis.facts import with_facts
+from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
+from rashomon.harness.diagnosis.facts import map_findings, with_facts
 from rashomon.harness.earlier_formats import translate_event
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
@@ -75,8 +75,10 @@ def check_run(
     checkers = [linearizable if type(checker) is Linearizable else checker for checker in checkers]
     if consistency is not None:
         checkers = [Consistency(consistency), *(checker for checker in checkers if isinstance(checker, ClientErrors))]
-    acceptance = RunAcceptance(spec, events, partial(saved_statuses, history.parent))
-    checks = run_checkers(checkers, events, options, acceptance)
+    acceptance = KnownFindings(
+        spec, events, partial(saved_statuses, history.parent), partial(_with_stored_causes, history.parent)
+    )
+    checks = acceptance.check(checkers, options)
     results = _with_circumstances(checks, stored_circumstances(history.parent))
     results += [CheckResult("accept", "valid", sentence) for sentence in summarize_accepted(acceptance.accepted())]
     if missing:
@@ -84,6 +86,14 @@ def check_run(
             f"run.yaml has format {format} and lacks {', '.join(missing)}: defaults were used"
         )
     return with_facts(results)
+
+
+def _with_stored_causes(directory: Path, checks: Sequence[CheckResult]) -> list[CheckResult]:
+    """Return the checks with the findings as the run has explained them. The traffic that showed their causes is gone."""
+    from rashomon.harness.report.run_directory import read_results  # slow to import
+
+    stored = {finding.sentence: finding for finding in read_results(directory, []).findings}
+    return map_findings(lambda finding: stored.get(finding.sentence, finding), checks)
 
 
 def _with_circumstances(results: list[CheckResult], circumstances: Circumstances) -> list[CheckResult]:

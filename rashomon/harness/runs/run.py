@@ -35,11 +35,11 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from rashomon.faults.cluster import ClusterError, NetworkError
-from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
+from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.isolation.sql_runs import PARTS
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.diagnosis.acceptance.run import RunAcceptance
+from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
 from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
 from rashomon.harness.diagnosis.explanation.failed_starts import explain_failed_starts
 from rashomon.harness.diagnosis.explanation.findings import explain_findings, explain_with_recording
@@ -51,7 +51,7 @@ from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.files import locked
-from rashomon.harness.history.events import HistoryWriter
+from rashomon.harness.history.events import Event, HistoryWriter
 from rashomon.harness.history.validate import validate
 from rashomon.harness.report.narration.details import narrate_proof
 from rashomon.harness.report.trace_file import stream_steps
@@ -163,7 +163,7 @@ class _Run:
         self.failure: RashomonError | None = None
         self.results = RunResult(self.record.directory)
         self._history: HistoryWriter | None = None
-        self._acceptance: RunAcceptance | None = None
+        self._acceptance: KnownFindings | None = None
 
     def execute(self) -> None:
         _log.info("case %s, seed %d, directory %s", self.spec.case, self.spec.seed, self.directory)
@@ -247,8 +247,9 @@ class _Run:
         options = replace(options, limits=limits)
         record.audit = record.audit or validate(history)
         if history and not record.audit:
-            self._acceptance = RunAcceptance(self.spec, history, partial(saved_statuses, self.directory))
-            record.checks = with_facts(run_checkers(checkers, history, options, self._acceptance))
+            statuses = partial(saved_statuses, self.directory)
+            self._acceptance = KnownFindings(self.spec, history, statuses, partial(self._with_traffic, history))
+            record.checks = with_facts(self._acceptance.check(checkers, options))
             record.accepted = self._acceptance.accepted()
             add_statements(self.spec, record.checks)
         record.seconds["check"] = round(time.monotonic() - began, 3)
@@ -285,13 +286,7 @@ class _Run:
                 evidence = replace(evidence, trusts_timeline=False)
             else:
                 record.checks = explain_failed_starts(record.checks, record.injections, history)
-            if record.recording or record.why_not_recorded:
-                is_plain = spec.system.name in PROTOCOLS.paths
-                routers = routers_of(system_of(spec), spec)
-                cluster = RecordedCluster(
-                    record.recording, record.why_not_recorded, statuses, spec.part_by_replica, is_plain, routers
-                )
-                record.checks = explain_with_recording(record.checks, history, cluster)
+            record.checks = self._with_traffic(history, record.checks)
             record.checks = diagnose(record.checks, evidence)
             if self._acceptance:
                 record.checks = self._acceptance.with_behaviors(record.checks)
@@ -304,6 +299,19 @@ class _Run:
             _log.exception("no explanation")
             record.note(f"the findings could not be explained with messages: {type(error).__name__}: {error}")
         self._save_results()
+
+    def _with_traffic(self, history: Sequence[Event], checks: Sequence[CheckResult]) -> list[CheckResult]:
+        """Return the checks with what the recorded traffic shows about their findings."""
+        record, spec = self.record, self.spec
+        if not (record.recording or record.why_not_recorded):
+            return list(checks)
+        statuses = saved_statuses(self.directory)
+        is_plain = spec.system.name in PROTOCOLS.paths
+        routers = routers_of(system_of(spec), spec)
+        cluster = RecordedCluster(
+            record.recording, record.why_not_recorded, statuses, spec.part_by_replica, is_plain, routers
+        )
+        return explain_with_recording(checks, history, cluster)
 
     def _save_results(self) -> None:
         seconds, total = self.record.seconds, self.record.elapsed()

@@ -49,8 +49,8 @@ class ViolationWatch:
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._watch, name="violation watch", daemon=True)
         # A run with steps is short, and records a step only after healing its fault. Only the final reads show whether a
-        # missed write is an accepted loss.
-        is_early = not (spec.has_request_steps or spec.accepts_misses)
+        # missed write is an accepted loss, or a known finding.
+        is_early = not (spec.has_request_steps or spec.accepts_misses or spec.accepts_findings)
         if (spec.until_violation or self._announce) and is_early and self._checkers():
             self._thread.start()
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
+from functools import lru_cache
+from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import yaml
-from pydantic import ConfigDict, Field, model_serializer, model_validator
+from pydantic import ConfigDict, Field, TypeAdapter, ValidationError, model_serializer, model_validator
 
 from rashomon.faults.traits import LossEvent
 from rashomon.harness.spec.base import Spec
@@ -21,7 +23,20 @@ _COMPANION_BY_SUBJECT = {
     "stale_seconds": "reason",
     "failed_start": "file",
     "isolation": "statements",
+    "finding": "symptoms",
 }
+
+
+class Symptom(Spec):
+    """One way in which a finding has shown itself. A search writes these facts into the finding's file."""
+
+    guarantee: str = Field(description="The violated guarantee.")
+    anomaly: str = Field(description="The name of the anomaly.")
+    workload: str = Field(description="The workload that showed the finding.")
+    faults: list[str] = Field(default=[], description="The kinds of fault that the proof can depend on.")
+    were_all_down: bool = Field(default=False, description="Whether one of these faults stopped all replicas.")
+    cause: str = Field(default="", description="The kind of cause, if the run has shown it.")
+    error: str = Field(default="", description="For a crash, how the replica ended, and the words of its error.")
 
 
 class AcceptEntry(Spec):
@@ -60,11 +75,21 @@ class AcceptEntry(Spec):
     statements: list[str] | None = Field(
         default=None, min_length=1, description="The kinds of statement that this anomaly needs."
     )
+    finding: str | None = Field(
+        default=None,
+        min_length=1,
+        description="The campaign that a search has saved for a finding. The path is relative to the file with this entry.",
+    )
+    symptoms: list[Symptom] | None = Field(
+        default=None,
+        min_length=1,
+        description="Copied from that campaign, so that a stored run does not need the file.",
+    )
     reason: str = Field(pattern=r"\S", description="Why the behavior is accepted, such as the number of a ticket.")
 
     @model_validator(mode="after")
     def _has_one_subject(self) -> AcceptEntry:
-        keys = self.conditions.keys()
+        keys = {key for key, value in self if value is not None} - {"reason"}
         subjects = [key for key in keys if key in _COMPANION_BY_SUBJECT]
         if len(subjects) != 1:
             names = ", ".join(f"`{key}`" for key in _COMPANION_BY_SUBJECT)
@@ -74,21 +99,46 @@ class AcceptEntry(Spec):
         optional = ["acknowledged"] if companion == "within_seconds" else []
         if other := min(keys - {subject, companion, *optional}, default=None):
             raise validation_error(f"`{other}` has no effect next to `{subject}`: remove it", other)
-        if getattr(self, companion) is None and companion != "file":
+        if getattr(self, companion) is None and companion not in ("file", "symptoms"):
             raise validation_error(f"`{subject}` needs `{companion}`: copy the entry from the finding")
         return self
 
     @property
     def conditions(self) -> dict[str, Any]:
-        """The keys that are set, except `reason`."""
-        return {key: value for key, value in self if value is not None and key != "reason"}
+        """The keys that are set, except `reason` and `symptoms`."""
+        return {key: value for key, value in self if value is not None and key not in ("reason", "symptoms")}
 
     @model_serializer
     def _without_unset_keys(self) -> dict[str, Any]:
-        return {**self.conditions, "reason": self.reason}
+        return {key: value for key, value in self if value is not None}
 
     def __str__(self) -> str:
         return _one_line(self.conditions)
+
+    def with_symptoms(self, directory: Path) -> AcceptEntry:
+        """Return the entry with the symptoms of the finding that it names, if it lacks them."""
+        if self.finding is None or self.symptoms:
+            return self
+        path = directory / self.finding
+        try:
+            return self.model_copy(update={"symptoms": _symptoms_in(path.read_bytes())})
+        except OSError as error:
+            problem = (
+                f"cannot read the accepted finding {path} ({error.strerror}): correct the path, or remove the entry"
+            )
+        except (yaml.YAMLError, LookupError, TypeError, ValidationError):
+            problem = (
+                f"the accepted finding {path} has no valid `symptoms`: use a file finding-N.yaml that `rashomon explore` has "
+                "saved for real replicas. If an earlier release saved it, search again"
+            )
+        raise validation_error(problem, "accept")
+
+
+@lru_cache(maxsize=64)  # a search loads hundreds of campaigns
+def _symptoms_in(campaign: bytes) -> list[Symptom]:
+    return TypeAdapter(Annotated[list[Symptom], Field(min_length=1)]).validate_python(
+        yaml.safe_load(campaign)["symptoms"]
+    )
 
 
 def accept_line(entries: Iterable[Mapping[str, object]]) -> str:

@@ -374,6 +374,11 @@ class RunSpec(ExtensibleSpec):
         return any(entry.within_seconds or entry.stale_seconds for entry in self.accept)
 
     @property
+    def accepts_findings(self) -> bool:
+        """Whether `accept` names the file of a finding."""
+        return any(entry.finding for entry in self.accept)
+
+    @property
     def repeats_finding(self) -> bool:
         """Whether the run expects an anomaly and skips its idle time, like the saved campaign of a search's finding."""
         return self.skip_idle_time and bool(self.expected_anomalies)

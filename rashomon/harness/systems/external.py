@@ -139,7 +139,8 @@ class ExternalSystem(System):
         return kind or self.clusters[0], count
 
     def with_defaults(self, case: RunSpec) -> RunSpec:
-        case = case.model_copy(update={"accept": [*self.description.accept, *case.accept]})
+        own = (entry.with_symptoms(self.path.parent) for entry in self.description.accept)
+        case = case.model_copy(update={"accept": [*own, *case.accept]})
         if self.description.assertions and case.checks.assertions is None:
             checks = case.checks.model_copy(update={"assertions": list(self.description.assertions)})
             case = case.model_copy(update={"checks": checks})

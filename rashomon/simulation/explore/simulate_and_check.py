@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
+from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits, Limits
@@ -15,7 +15,7 @@ from rashomon.harness.checkers.diagnosis import AcceptedDamage
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import causes_first
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
-from rashomon.harness.diagnosis.acceptance.run import RunAcceptance
+from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.faults import find_injections
@@ -171,9 +171,7 @@ def findings_of(
     With `stop_at_violation`, the run ends at the first violation of an invariant.
     """
     try:
-        simulated = simulate(
-            spec, stop_at_violation=stop_at_violation, statuses=spec.accepts_misses, interrupt=interrupt
-        )
+        simulated = simulate(spec, stop_at_violation=stop_at_violation, statuses=bool(spec.accept), interrupt=interrupt)
         rule_out_delays(spec, simulated, interrupt)
         findings = check_run(spec, simulated, interrupt)[0]
     except (BadInput, ProgramMistake, RunFailed):
@@ -251,6 +249,6 @@ def _run_checkers(
     if interrupt is not None:
         limits = replace(limits, cancelled=interrupt.is_set)
     options = check_options(spec, limits)
-    acceptance = RunAcceptance(spec, simulated.events, lambda: simulated.statuses)
-    results = run_checkers(make_checkers(spec, without=_MEASUREMENTS), simulated.events, options, acceptance)
+    acceptance = KnownFindings(spec, simulated.events, lambda: simulated.statuses)
+    results = acceptance.check(make_checkers(spec, without=_MEASUREMENTS), options)
     return results, acceptance.accepted()

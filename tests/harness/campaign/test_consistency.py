@@ -1,14 +1,22 @@
 """The key `consistency`, the options that a search adds for deletes, and checkers that cannot read a workload."""
 
+import re
+from typing import get_args
+
 import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.faults.traits import LossEvent
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.consistency import suggest_eventual_consistency
 from rashomon.harness.campaign.defaults import options_for_search
 from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.checkers.diagnosis import Behavior
+from rashomon.harness.diagnosis.acceptance.entries import are_accepted, narrowest_entries
 from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.real.allowances import describe_allowances
+from rashomon.harness.explore.real.choice import Allowances
 from rashomon.simulation.generate.run import generate_run
 
 OPERATIONS = {
@@ -123,3 +131,45 @@ def test_a_case_that_can_get_a_verdict_is_accepted(load, caplog):
     assert not caplog.text
     with pytest.raises(BadInput, match="`eventual-set` has no effect because it cannot read the workload"):
         load(checks={"checkers": ["linearizable", "eventual-set"]})
+
+
+@pytest.mark.parametrize("description", [{}, {"converges": False}, {"cache_seconds": 5}], ids=str)
+@pytest.mark.parametrize(
+    ("functions", "keys"), [("read write", {}), ("read add", {}), ("read add", {"workloads": "set"})], ids=str
+)
+def test_the_suggested_line_loads(load, description, functions, keys):
+    advice = suggest_eventual_consistency(load(functions, description, **keys), ["stale read"])
+    assert (advice is None) == ("converges" in description)
+    if advice:
+        (line,) = re.findall(r"`(.*?)`", advice)
+        workloads = {"workloads": re.findall(r"the workload '(.*?)'", advice) or "register"}
+        assert "linearizable" not in checker_names(
+            load(functions, description | yaml.safe_load(line), **keys | workloads)
+        )
+
+
+@pytest.mark.parametrize(
+    "behavior",
+    [
+        *(Behavior(kind="lost_before", name=event, seconds=0.0) for event in get_args(LossEvent)),
+        Behavior(kind="lost_before", name="power loss", seconds=80.0, parts=["unacknowledged"]),
+        Behavior(kind="lost_after", name="takeover", seconds=2.5),
+        Behavior(kind="stale_seconds", seconds=1e-6),
+        Behavior(kind="failed_start", name="no"),
+        Behavior(kind="failed_start", name="Bad in log: read", parts=["00017"]),
+        Behavior(kind="isolation", name="repeatable read", parts=["update", "ignored insert"]),
+    ],
+    ids=lambda behavior: " ".join(behavior.subject),
+)
+def test_each_kind_of_printed_entry_loads_and_accepts_its_finding(load, behavior):
+    line = yaml.safe_load(narrowest_entries([behavior]))
+    assert are_accepted(load(description=line).accept, [behavior])
+    assert are_accepted(load(**line).accept, [behavior])
+
+
+def test_the_lines_of_allowances_load(load):
+    allowances = Allowances("eventual", {"serializable": "snapshot-isolation"}, synced_setup=True)
+    consistency, levels, setup = map(yaml.safe_load, re.findall(r"`(.*?)`", " ".join(describe_allowances(allowances))))
+    assert load(description=consistency).checks == load(**consistency).checks
+    assert load(systems="postgresql", **levels).levels == allowances.levels
+    assert load(**setup).synced_setup

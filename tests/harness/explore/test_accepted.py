@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
+import yaml
 
 from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.harness.explore.real import subject
@@ -129,3 +131,50 @@ def test_an_accepted_failed_start_is_avoided_once_it_has_occurred_even_next_to_o
     search.record(trial, search.confirmations.discount(trial, outcome))
     (again,) = (trial for trial in search.patterns.openings() if trial.words == "all lose power")
     assert search.case_of(again).synced_files == ["pid"]
+
+
+BEHIND = violation(damage("replica behind", "crash"))
+
+
+def paste_printed_entry(output, file):
+    """Add the printed entry to a file, and return the outcome of a run in which it has matched."""
+    (line,) = re.findall(r"accept: \[\{finding: .*", output)
+    Path(file).write_text(f"{Path(file).read_text()}\n{line}\n")
+    subject._load.cache_clear()
+    entry = f"{{finding: {yaml.safe_load(line)['accept'][0]['finding']}}}"
+    behavior = Behavior(kind="finding", name="replica behind", parts=[entry])
+    matched = replace(WRITES, entry=entry, guarantee="replicas recover", behavior=behavior, count=1)
+    return replace(VALID, guarantees=RunGuarantees(accepted=[matched]))
+
+
+def test_a_finding_with_a_narrower_entry_does_not_offer_its_file(explore):  # noqa: F811
+    assert "{finding:" not in explore(FINDING)[2]
+
+
+@pytest.mark.parametrize("file", ["mine.yaml", "plan.yaml"])
+def test_a_finding_that_is_accepted_by_its_file_is_repeated_once_in_each_invocation(explore, file):  # noqa: F811
+    (failed,), _, output = explore(BEHIND)
+    accepted = paste_printed_entry(output, file)
+    for outcome in (accepted, accepted, VALID):
+        trials, document, output = explore(outcome, "--runs", "3")
+        assert document["exit_code"] == 0
+        assert [trial.purpose for trial in trials if trial.purpose != "values"] == ["regression", "shape", "shape"]
+        assert trials[0].choice == failed.choice
+        assert ("no longer seen: {finding: " in output) == (outcome is VALID)
+    assert "accepted: 6 findings, replica behind. Reason: Known." in output
+
+
+def test_a_repeat_without_a_verdict_does_not_say_that_the_finding_is_gone(explore):  # noqa: F811
+    paste_printed_entry(explore(BEHIND)[2], "mine.yaml")
+    assert "no longer seen" not in explore(replace(VALID, verdict="unknown"))[2]
+
+
+def test_a_finding_counts_again_once_its_file_names_another_bug(explore):  # noqa: F811
+    accepted = paste_printed_entry(explore(BEHIND)[2], "mine.yaml")
+    assert explore(accepted)[1]["exit_code"] == 0
+    file = Path(yaml.safe_load(accepted.guarantees.accepted[0].entry)["finding"])
+    file.write_text(file.read_text().replace("replica behind", "no progress"))
+    subject._load.cache_clear()
+    _, document, output = explore(VALID)
+    assert document["exit_code"] == 1
+    assert "not shown to be fixed yet: earlier finding 1, replica behind" in output

@@ -101,7 +101,10 @@ OPTIONAL: dict[str, Any] = {
     "levels": {"strong": "serializable"},
     "ready_seconds": 7.0,
 }
+SYMPTOM = {"guarantee": "replicas recover", "anomaly": "replica crashed", "workload": "set", "faults": ["crash"]}
+SYMPTOM |= {"were_all_down": True, "cause": "restart", "error": "exit code 1"}
 ACCEPT = [
+    {"finding": "bug.yaml", "symptoms": [SYMPTOM], "reason": "known"},
     {"lost_before": "takeover", "within_seconds": 1, "reason": "known"},
     {"lost_after": "takeover", "within_seconds": 1, "acknowledged": False, "reason": "known"},
     {"stale_seconds": 1, "reason": "known"},

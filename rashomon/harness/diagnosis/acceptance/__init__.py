@@ -5,6 +5,7 @@
     revision.py       the history without the misses that an entry accepts
     entries.py        compares a `Behavior` with the entries, and words the narrowest entry for it
     run.py            what the checkers and the final reads of a run call
+    known_findings.py checks a run without the findings that entries name by their files
 
 Design decisions:
 
@@ -14,5 +15,5 @@ accepted writes may never have happened. Whatever they still report is a finding
 Searches group and reduce only those findings, so they cannot mix them up with accepted behavior.
 
 **Whatever is not understood stays in the history.** Registers, sets and lists of unique values are revised. A counter or
-a queue does not show which change an operation has missed, so its losses remain findings.
+a queue does not show which change an operation has missed, so its losses remain findings. They can only be accepted as a whole.
 """

@@ -19,8 +19,9 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
     severity_rank,
 )
+from rashomon.harness.diagnosis.symptoms import covers
 from rashomon.harness.history.operations import grouped
-from rashomon.harness.spec.accept import AcceptEntry, accept_line
+from rashomon.harness.spec.accept import AcceptEntry, Symptom, accept_line
 from rashomon.harness.text import counted, join_names
 
 # The values of `Behavior.kind`. Each is also the key of its entry.
@@ -29,6 +30,7 @@ LOST_AFTER: Final = "lost_after"
 STALE: Final = "stale_seconds"
 FAILED_START: Final = "failed_start"
 ISOLATION: Final = "isolation"
+FINDING: Final = "finding"
 TAKEOVER: Final = "takeover"
 UNACKNOWLEDGED: Final = "unacknowledged"
 """In `Behavior.parts`, marks the loss of a write that was only read."""
@@ -45,6 +47,10 @@ _ROUND_NUMBERS = (1, 1.5, 2, 3, 5, 7.5)
 
 def accepting_entry(entries: Sequence[AcceptEntry], behavior: Behavior) -> AcceptEntry | None:
     return next((entry for entry in entries if _accepts(entry, behavior)), None)
+
+
+def covering_entry(entries: Sequence[AcceptEntry], seen: Symptom) -> AcceptEntry | None:
+    return next((entry for entry in entries for known in entry.symptoms or () if covers(known, seen)), None)
 
 
 def are_accepted(entries: Sequence[AcceptEntry], behaviors: Sequence[Behavior]) -> bool:
@@ -78,7 +84,7 @@ def needed_by_all(findings: Sequence[Sequence[Behavior]]) -> list[Behavior]:
 
 def narrowest_entries(behaviors: Iterable[Behavior]) -> str:
     """Return the line that accepts these behaviors, or an empty string if there are none."""
-    by_subject = {behavior.subject: behavior for behavior in widest(behaviors)}
+    by_subject = {behavior.subject: behavior for behavior in widest(behaviors) if behavior.kind != FINDING}
     entries = [
         _narrowest_entry(behavior)
         for behavior in by_subject.values()
@@ -120,7 +126,8 @@ def totals_by_guarantee(damage: Iterable[AcceptedDamage]) -> list[AcceptedDamage
 
 def count_accepted(damage: AcceptedDamage) -> str:
     """Return a phrase such as `41 writes`."""
-    return counted(damage.count, _NOUN_BY_GUARANTEE.get(damage.guarantee, "finding"))
+    noun = _NOUN_BY_GUARANTEE.get(damage.guarantee) if damage.behavior.kind != FINDING else None
+    return counted(damage.count, noun or "finding")
 
 
 def describe_accepted(damage: AcceptedDamage) -> str:
@@ -133,6 +140,7 @@ def describe_accepted(damage: AcceptedDamage) -> str:
         STALE: f"stale by up to {seconds}",
         FAILED_START: " for ".join([f"with the error `{behavior.name}`", *behavior.parts[:1]]),
         ISOLATION: f"at {behavior.name} with {join_names(behavior.parts)}",
+        FINDING: behavior.name,
     }
     return f"{count_accepted(damage)}, {circumstances.get(behavior.kind, '')}"
 

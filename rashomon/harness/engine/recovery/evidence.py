@@ -367,10 +367,12 @@ class VerifiedFinalReads(PatientFinalReads):
     def _check_missing_updates(self) -> Event:
         if not self._missing and self._refused:
             (operation, replica), error = self._refused[0]
+            advice = ", or declare `converges: false` if each replica has only some of the keys"
+            is_promised = self._system.consistency in WEAK_MODELS or self._stale_seconds
             return condition_event(
                 CAUGHT_UP,
                 f"{replica} serves reads, but not those of {describe_keys(keys_of(operation))} ({shorten(error, 100)}), so "
-                "it may lack data: read its log, or declare `converges: false` if each replica has only some of the keys",
+                f"it may lack data: read its log{'' if is_promised else advice}",
             )
         if not self._missing:
             return condition_event(CAUGHT_UP, None)

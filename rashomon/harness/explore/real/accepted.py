@@ -6,6 +6,9 @@ entry covers that run any more, it counts like any finding from before a change 
 
 from __future__ import annotations
 
+import os
+from pathlib import Path
+
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY, UNACKNOWLEDGED_WRITE_LOST
 from rashomon.harness.checkers.diagnosis import AcceptedDamage
 from rashomon.harness.checkers.guarantees import (
@@ -17,11 +20,19 @@ from rashomon.harness.checkers.guarantees import (
 )
 from rashomon.harness.checkers.run.conditions import LOST_WRITE
 from rashomon.harness.checkers.run.liveness import CRASHED
-from rashomon.harness.diagnosis.acceptance.entries import are_accepted, describe_accepted
+from rashomon.harness.diagnosis.acceptance.entries import (
+    FINDING,
+    are_accepted,
+    covering_entry,
+    describe_accepted,
+    narrowest_entries,
+)
+from rashomon.harness.diagnosis.symptoms import symptom_of
 from rashomon.harness.explore.real.state import RealFinding, SearchState, Version
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.run_result import Damage
+from rashomon.harness.spec.accept import Symptom, accept_line
 
 _ANOMALY_BY_GUARANTEE = {
     WRITES_KEPT: LOST_WRITE,
@@ -40,13 +51,16 @@ def accepted_damage(state: SearchState, subject: int) -> list[AcceptedDamage]:
 def note_accepted(state: SearchState, trial: Trial, outcome: RunOutcome) -> None:
     for accepted in outcome.guarantees.accepted if outcome.guarantees else ():
         anomaly = _ANOMALY_BY_GUARANTEE.get(accepted.guarantee, "broken isolation")
+        if accepted.behavior.kind == FINDING:
+            anomaly = accepted.behavior.name
+        facts = {name: getattr(accepted, name) for name in ("guarantee", "faults", "were_all_down", "cause", "error")}
         finding = RealFinding(
             subject=trial.subject,
             anomalies=[anomaly],
             sentence=f"`accept` no longer covers {describe_accepted(accepted)}.",
             folder=outcome.folder,
             best=Version(choice=trial.choice),
-            sightings=[Damage(guarantee=accepted.guarantee, anomaly=anomaly, faults=accepted.faults)],
+            sightings=[Damage(anomaly=anomaly, **facts)],
             behaviors=[accepted.behavior],
         )
         same = [known for known in state.accepted_findings if _kind_of(known) == _kind_of(finding)]
@@ -59,4 +73,19 @@ def _kind_of(finding: RealFinding) -> tuple[object, ...]:
 
 
 def is_accepted(finding: RealFinding, subject: Subject) -> bool:
-    return are_accepted(subject.cases[0].accept, finding.behaviors)
+    entries = subject.cases[0].accept
+    covering = [covering_entry(entries, symptom) for symptom in symptoms_of(finding)]
+    return are_accepted(entries, finding.behaviors) or (bool(covering) and all(covering))
+
+
+def symptoms_of(finding: RealFinding) -> list[Symptom]:
+    return [symptom_of(damage, damage.cause, finding.best.choice.workload) for damage in finding.sightings]
+
+
+def accept_advice(finding: RealFinding, subject: Subject, file: Path) -> str:
+    """Return the narrowest line that accepts a finding, whose campaign is in `file`. Empty for a flow, which has its own."""
+    if (line := narrowest_entries(finding.behaviors)) or not finding.sightings:
+        return line
+    description = None if subject.is_builtin else subject.description_file
+    path = os.path.relpath(file.resolve(), description.parent) if description else str(file.resolve())
+    return accept_line([{FINDING: path}])

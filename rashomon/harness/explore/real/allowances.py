@@ -28,7 +28,7 @@ from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.isolation.sql_runs import PARTS, indexes_of
 from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.diagnosis.acceptance.entries import file_pattern
+from rashomon.harness.diagnosis.acceptance.entries import FAILED_START, file_pattern
 from rashomon.harness.explore.real.choice import Allowances
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.history.sql_levels import level_on_standby
@@ -47,7 +47,7 @@ def needed_allowances(case: RunSpec, result: RunResult) -> Allowances:
         for finding in early
         if finding.checker in (Linearizable.name, Causal.name)
     )
-    files = {file_pattern(item.behavior) for item in result.accepted if item.guarantee == REPLICAS_RECOVER}
+    files = {file_pattern(item.behavior) for item in result.accepted if item.behavior.kind == FAILED_START}
     failures = (diagnosis for _, diagnosis in diagnosed if diagnosis.guarantee == REPLICAS_RECOVER)
     suspects = {number for diagnosis in failures for number in diagnosis.fault_numbers}
     has_failed_for_setup = any(

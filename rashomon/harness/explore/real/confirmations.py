@@ -14,9 +14,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from rashomon.harness.checkers.guarantees import DATA_GUARANTEES
+from rashomon.harness.diagnosis.symptoms import kind_of
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.findings import add_known_damage, damage_of, new_damage
-from rashomon.harness.explore.real.sightings import kind_of, rank_of
+from rashomon.harness.explore.real.sightings import rank_of
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.run_result import Damage

@@ -13,16 +13,14 @@ from dataclasses import replace
 from rashomon.harness.checkers.guarantees import DELETES_KEPT, LOSSES, READS_CURRENT, REPLICAS_RECOVER, guarantee_of
 from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.diagnosis.acceptance.entries import needed_by_all
+from rashomon.harness.diagnosis.symptoms import effects_of, is_same_cause, kind_of
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.grouping import Sightings, acts_alike, find_group, group, is_same_loss
 from rashomon.harness.explore.real.sightings import (
     DamageSighting,
     SightingKey,
-    effects_of,
-    is_same_cause,
     key_of,
-    kind_of,
     may_be_load,
     rank_of,
 )

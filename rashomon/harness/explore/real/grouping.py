@@ -19,7 +19,8 @@ from rashomon.harness.checkers.guarantees import (
     WRITES_KEPT,
     severity_rank,
 )
-from rashomon.harness.explore.real.sightings import DamageSighting, SightingKey, effects_of, is_same_cause
+from rashomon.harness.diagnosis.symptoms import effects_of, is_same_cause
+from rashomon.harness.explore.real.sightings import DamageSighting, SightingKey
 from rashomon.harness.history.scenes import SCENE_CAUSE
 
 Sightings = Sequence[DamageSighting]

@@ -28,7 +28,7 @@ from rashomon.harness.campaign.defaults import SINGLE_WRITE
 from rashomon.harness.campaign.load import SEARCH_STATE
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.database_url import parse_url
-from rashomon.harness.explore.real.accepted import is_accepted
+from rashomon.harness.explore.real.accepted import accept_advice, is_accepted, symptoms_of
 from rashomon.harness.explore.real.choice import (
     BALLAST_MIB,
     PARTIAL_WRITES,
@@ -107,6 +107,7 @@ def campaign_path(directory: Path, number: int) -> Path:
 def save_state(directory: Path, state: SearchState, subjects: Sequence[Subject]) -> None:
     """Write the search state and a campaign file for each finding. Raises `RunFailed` if a file cannot be written."""
     for number, finding in enumerate(state.findings):
+        finding.accept_line = accept_advice(finding, subjects[finding.subject], campaign_path(directory, number))
         write_search_file(
             campaign_path(directory, number), _campaign_text(finding, subjects[finding.subject], directory)
         )
@@ -136,6 +137,8 @@ def _campaign_text(finding: RealFinding, subject: Subject, directory: Path) -> s
         campaign["expect"] = "violation"
     if finding.isolation and finding.isolation.is_confirmed:
         campaign["absent_without_faults"] = finding.anomalies
+    if symptoms := symptoms_of(finding):
+        campaign["symptoms"] = [symptom.model_dump(exclude_defaults=True) for symptom in symptoms]
     # The round trip through JSON copies shared objects, which YAML would otherwise write as aliases.
     plain = json.loads(json.dumps(campaign))
     return yaml.safe_dump(plain, sort_keys=False, default_flow_style=None, allow_unicode=True, width=120)

@@ -42,6 +42,8 @@ class Search(Scheduler):
         state.unknown_kinds = {number: list(failing_kinds(plan.subject)) for number, plan in enumerate(plans)}
         state.excluded_kinds = {number: excluded_kinds(plan) for number, plan in enumerate(plans)}
         super().__init__(subjects, plans, state, regressions)
+        self.has_occurred_by_entry: dict[str, bool] = {}
+        """For the entries of `accept` that this invocation has matched, or whose finding it has repeated in a valid run."""
 
     @classmethod
     def is_finished(cls, subjects: Sequence[Subject], state: SearchState) -> bool:
@@ -97,7 +99,7 @@ class Search(Scheduler):
             self._count(trial, outcome)
         if trial.purpose != "flow" and add_findings(state, trial, outcome):
             self.confirmations.add(Trial("confirmation", trial.subject, trial.choice, number=len(state.runs) - 1))
-        note_accepted(state, trial, outcome)
+        self._note_accepted(trial, outcome)
         if (outcome.verdict == "violation" or outcome.has_accepted) and outcome.allowances != Allowances():
             learned.allowances = combine_allowances(
                 self.subjects[trial.subject], learned.allowances, outcome.allowances
@@ -108,6 +110,13 @@ class Search(Scheduler):
                 self.patterns.try_again(trial, outcome)
         self.repeats.note_suspects(trial, outcome)
         self.confirmations.drop_known()
+
+    def _note_accepted(self, trial: Trial, outcome: RunOutcome) -> None:
+        note_accepted(self.state, trial, outcome)
+        if trial.purpose == "regression" and outcome.verdict == "valid" and outcome.faults_took_effect:
+            self.has_occurred_by_entry.setdefault(trial.words, False)
+        for damage in outcome.guarantees.accepted if outcome.guarantees else ():
+            self.has_occurred_by_entry[damage.entry] = True
 
     def _plan_again(self, subject: int) -> None:
         state = self.state

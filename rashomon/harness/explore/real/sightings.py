@@ -7,12 +7,9 @@ from dataclasses import dataclass
 from pydantic import BaseModel, Field
 
 from rashomon.harness.checkers.guarantees import LOSSES, REPLICAS_RECOVER, severity_rank
-from rashomon.harness.diagnosis.explanation.path_cause import PLACE_MARK
-from rashomon.harness.diagnosis.fault_kinds import CRASH, MEMBERSHIP, NETWORK, PAUSE, RESTART
+from rashomon.harness.diagnosis.symptoms import effects_of, kind_of
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.run_result import Damage
-
-_FAILOVER_KINDS = frozenset({NETWORK, PAUSE, CRASH, RESTART, MEMBERSHIP})
 
 
 @dataclass(frozen=True, order=True)
@@ -74,31 +71,6 @@ def key_of(subject: int, choice: RunChoice, damage: Damage) -> SightingKey:
         loses_power=has_points and choice.loses_power,
         is_alone=has_points and choice.replicas == 1,
     )
-
-
-def effects_of(damage: Damage) -> frozenset[str]:
-    """Return how the faults behind the damage act.
-
-    A partition, a pause and a crash all cause a failover, but only a stop of all replicas tests what they have stored.
-    """
-    kinds = set(damage.faults)
-    effects = kinds - _FAILOVER_KINDS
-    if damage.were_all_down:
-        effects.add("all down")
-        kinds -= {CRASH, RESTART}
-    if kinds & _FAILOVER_KINDS:
-        effects.add("failover")
-    return frozenset(effects)
-
-
-def kind_of(damage: Damage) -> str:
-    """Return the violated guarantee, or the anomaly for a failure to recover."""
-    return damage.anomaly if damage.guarantee == REPLICAS_RECOVER else damage.guarantee
-
-
-def is_same_cause(first: str, second: str) -> bool:
-    """Return whether two causes are equal, apart from places that only one of them has."""
-    return first == second or first == second.partition(PLACE_MARK)[0] or second == first.partition(PLACE_MARK)[0]
 
 
 def may_be_load(damage: Damage) -> bool:

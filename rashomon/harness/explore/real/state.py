@@ -297,7 +297,9 @@ class RealFinding(BaseModel):
     damage: list[str] = []
     """For a flow, the names of the fields with the worst damage."""
     behaviors: list[Behavior] = []
-    """What `accept` would have to cover for all runs of the finding. Empty if no entry can accept it."""
+    """What `accept` would have to cover for all runs of the finding. Empty if only its file can accept it."""
+    accept_line: str = ""
+    """The narrowest line that accepts the finding. Earlier versions did not store it."""
     headline: str = ""
     """The anomalies and their cause, for an invocation that lacks the directory of the run."""
 

@@ -1,0 +1,139 @@
+"""Applies the entries of `accept` that name the file of a finding.
+
+Such an entry accepts whole findings, and a finding can hide others: a checker may report only a few keys, and the conditions of
+`valid` are not checked after a violation. The run is therefore checked again without what was accepted, until nothing more is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from copy import deepcopy
+from dataclasses import replace
+
+from rashomon.harness.campaign.checks import checker_names, checkers_of_values, run_checkers
+from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
+from rashomon.harness.checkers.guarantees import DATA_GUARANTEES
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.run.conditions import Conditions, condition_event
+from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.diagnosis.acceptance.entries import FINDING, covering_entry
+from rashomon.harness.diagnosis.acceptance.run import RunAcceptance, Statuses
+from rashomon.harness.diagnosis.facts import with_facts
+from rashomon.harness.diagnosis.record import diagnose
+from rashomon.harness.diagnosis.symptoms import symptom_of
+from rashomon.harness.history.events import Event
+from rashomon.harness.spec.run import RunSpec
+
+Explain = Callable[[Sequence[CheckResult]], list[CheckResult]]
+"""Adds the causes that only the recorded traffic shows."""
+
+
+class KnownFindings(RunAcceptance):
+    """Applies all entries of `accept` to a run."""
+
+    def __init__(self, spec: RunSpec, history: Sequence[Event], statuses: Statuses, explain: Explain = list) -> None:
+        super().__init__(spec, history, statuses)
+        self._explain = explain
+        self._omitted_keys: set[str | None] = set()
+        self._damaged_keys: set[str | None] = set()
+        """The keys whose data an accepted finding has lost or corrupted."""
+        self._settled: dict[str, CheckResult] = {}
+        """By name, the results of the checkers that have nothing but accepted findings."""
+
+    def check(self, checkers: Sequence[Checker], options: CheckOptions) -> list[CheckResult]:
+        """Return the results of `run_checkers` without the accepted findings."""
+        history = self._history
+        if not self._spec.accepts_findings:
+            return run_checkers(checkers, history, options, self)
+        while True:
+            results = run_checkers(deepcopy(checkers), history, options, self)  # a checker may keep its findings
+            results = diagnose(self._explain(with_facts(results)), self._run)
+            remaining = self._without_known(results)
+            violations = [result for result in results if result.verdict == "violation"]
+            settled = [new for old, new in zip(results, remaining, strict=True) if old.findings and not new.findings]
+            if keys := self._keys_to_omit(results, remaining, options):
+                self._omitted_keys |= keys
+            elif by_name := {result.checker: result for result in settled if result.checker != Conditions.name}:
+                self._settled |= by_name
+            elif len(settled) == len(violations) == 1:
+                history = _with_condition_met(history, violations[0].unmet)
+            else:
+                return remaining
+
+    def revise(self, history: Sequence[Event]) -> Sequence[Event]:
+        revised = super().revise(history)
+        return (
+            [event for event in revised if event.get("key") not in self._omitted_keys]
+            if self._omitted_keys
+            else revised
+        )
+
+    def sift(self, results: Sequence[CheckResult]) -> list[CheckResult]:
+        return [self._settled.get(result.checker, result) for result in super().sift(results)]
+
+    def _keys_to_omit(
+        self, results: Sequence[CheckResult], remaining: Sequence[CheckResult], options: CheckOptions
+    ) -> set[str | None]:
+        """Return the keys with only accepted findings, if the other keys can be checked without them."""
+        if options.model is None or type(options.model).partition is not Model.partition:
+            return set()
+        names = checkers_of_values(checker_names(self._spec))
+        keys = {finding.key for result in results if result.checker in names for finding in result.findings}
+        keys -= {finding.key for result in remaining for finding in result.findings}
+        checked = {event.get("key") for event in self._history} - self._omitted_keys - {None}
+        return keys & checked if checked - keys else set()
+
+    def _without_known(self, results: Sequence[CheckResult]) -> list[CheckResult]:
+        findings = [finding for result in results if result.verdict == "violation" for finding in result.findings]
+        effects = list(filter(self._is_effect, findings))
+        known = [finding for finding in findings if finding not in effects and self._accept_known(finding)]
+        damage = [finding for finding in findings if finding not in effects and _damages_data(finding)]
+        self._damaged_keys.update(finding.key for finding in damage if finding in known)
+        if self._damaged_keys and all(finding in known for finding in damage):
+            known += effects
+        return [_without(result, known) for result in results]
+
+    def _is_effect(self, finding: Finding) -> bool:
+        assert finding.diagnosis is not None
+        # A replica with wrong data also lacks the right data.
+        return finding.diagnosis.is_effect or (finding.checker == Conditions.name and finding.key in self._damaged_keys)
+
+    def _accept_known(self, finding: Finding) -> bool:
+        diagnosis = finding.diagnosis
+        assert diagnosis is not None
+        symptom = symptom_of(diagnosis, diagnosis.cause.kind if diagnosis.cause else "", self._spec.workload.name)
+        if entry := covering_entry(self._spec.accept, symptom):
+            self._accepted_findings[finding.sentence] = AcceptedDamage(
+                entry=str(entry),
+                reason=entry.reason,
+                behavior=Behavior(kind=FINDING, name=symptom.anomaly, parts=[str(entry)]),
+                count=1,
+                **symptom.model_dump(exclude={"anomaly", "workload"}),
+            )
+        return entry is not None
+
+
+def _damages_data(finding: Finding) -> bool:
+    return finding.diagnosis is not None and finding.diagnosis.guarantee in DATA_GUARANTEES
+
+
+def _without(result: CheckResult, known: Sequence[Finding]) -> CheckResult:
+    others = [finding for finding in result.findings if finding not in known]
+    if len(others) == len(result.findings):
+        return result
+    if others:
+        return replace(result, sentence=first_line(others[0].sentence), findings=others)
+    if result.statistics.get("undecided_keys"):
+        return CheckResult(result.checker, "unknown", "all findings are accepted, but some keys were not checked")
+    return replace(result, verdict="valid", sentence="all findings are accepted", findings=[], gone="", unmet=None)
+
+
+def _with_condition_met(history: Sequence[Event], condition: str | None) -> list[Event]:
+    return [
+        {**condition_event(event["condition"], None), "time": event["time"], "index": event["index"]}
+        if "anomaly" in event and event.get("condition") == condition
+        else event
+        for event in history
+    ]
