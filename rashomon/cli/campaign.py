@@ -37,7 +37,7 @@ from rashomon.harness.errors import (
     RashomonError,
 )
 from rashomon.harness.explore.executor import RemoteExecutor
-from rashomon.harness.outcome import conclude_runs
+from rashomon.harness.outcome import Tally, conclude
 from rashomon.harness.report.index import consistency_of
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.summary import failover_time
@@ -64,6 +64,7 @@ def run_campaign(
     rerun: Callable[[RunResult], str] | None = None,
     stops_at_unexpected: bool = False,
     out: Console | None = None,
+    schedule: Callable[[CampaignRunner], None] | None = None,
 ) -> int:
     """Run the cases of a campaign in order, and return the exit code. Call `campaign_junit.starting` first.
 
@@ -71,7 +72,7 @@ def run_campaign(
 
     Simulated cases run on `executor` if it is given. `stories` says whether to print the whole story of each scenario. By
     default, the stories are printed if there are few scenarios. The fields of `--json` are added to `fields`. `rerun` returns
-    the command that the Markdown summary shows for running a case again.
+    the command that the Markdown summary shows for running a case again. `schedule` replaces the order of the cases.
     """
     out, fields, campaign = out or console(), {} if fields is None else fields, cases[0].campaign
     title, directory = f"rashomon run {campaign}", campaign_directory(results, campaign)
@@ -90,6 +91,7 @@ def run_campaign(
     whole_stories = has_few_scenarios(cases) if stories is None else stories
     runner = _PrintedRunner(out, cases, results, interrupt, simulate, whole_stories)
     runner.stops_at_unexpected = stops_at_unexpected
+    runner.schedule = schedule
     runner.client_bugs = checked.bug_by_system
     runner.check_violations = checked.violations
     runs = runner.runs
@@ -114,12 +116,16 @@ def run_campaign(
         out.print("To see every step of a scenario, select it with --only, or add --story.", style="dim")
     if not is_verbose() and any(run.findings and not run.as_expected for run in runs):
         out.print("To see more findings, errors, and the commands that replay and shrink a run, add -v.", style="dim")
-    outcome = conclude_runs(runs, interrupt.is_set(), max((error.exit_code for error in runner.errors), default=0))
+    tallies = [*map(Tally.from_result, runs), *(Tally(case.case) for case in runner.not_started)]
+    outcome = conclude(tallies, interrupt.is_set(), max((error.exit_code for error in runner.errors), default=0))
+    fields["verdict"] = outcome.verdict
     if failed_clients:
         advice = f" of {', '.join(failed_clients)} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
         summary.notes.append(f"Check the client{advice}")
     _write_overview(out, runner)
+    if schedule:
+        print_plain(out, outcome.describe_exit_code())
     return publish(summary, outcome, directory, fields)
 
 

@@ -92,6 +92,7 @@ def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | N
         _note_file(_CLUSTER).unlink()
     files = [parameters.get("campaign"), parameters.get("recording"), os.environ.get("GITHUB_STEP_SUMMARY")]
     directories = [parameters.get("results"), parameters.get("run_directory")]
+    directories += [path if path.is_dir() else path.parent for path in parameters.get("campaigns", ())]
     directories += [Path(file).parent for file in files if file]
     try:
         # A stored run may come from someone else, so its images are not pulled before `replay` has checked it.
@@ -102,10 +103,12 @@ def _runner_for_start(command: str, parameters: Mapping[str, Any]) -> Runner | N
 
 
 def _system_names(parameters: Mapping[str, Any]) -> Sequence[str]:
-    from rashomon.harness.campaign.load import system_names
+    from rashomon.harness.campaign.load import campaign_files, system_names
     from rashomon.harness.campaign.locate import locate_system
 
     with suppress(BadInput):  # the command reports it
+        if "campaigns" in parameters:
+            return [name for file in campaign_files(parameters["campaigns"]) for name in system_names(file)]
         if "campaign" in parameters:
             return system_names(parameters["campaign"])
         if "system" in parameters:

@@ -102,7 +102,7 @@ def is_verbose() -> bool:
     return context is not None and context.meta.get(_VERBOSE, False)
 
 
-campaign_argument = click.argument("campaign", type=_Campaign())
+campaigns_argument = click.argument("campaigns", metavar="CAMPAIGN...", type=_Campaign(), nargs=-1, required=True)
 campaign_or_system_argument = click.argument("campaign", type=_Campaign(or_system=True))
 run_argument = click.argument("run_directory", metavar="RUN", type=_RunDirectory(path_type=Path))
 cluster_option = click.option(

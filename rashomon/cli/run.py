@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import shlex
 import sys
+import time
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -13,8 +15,9 @@ import click
 from rich.console import Console
 
 from rashomon.cli.options import (
+    MINUTES_UP_TO_A_WEEK,
     SECONDS,
-    campaign_argument,
+    campaigns_argument,
     cluster_option,
     executor_and_jobs,
     executor_option,
@@ -31,7 +34,9 @@ from rashomon.cli.output.terminal import console, print_plain
 from rashomon.faults.targets import targets_in
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import (
+    REGRESSIONS,
     Overrides,
+    campaign_files,
     describes_system,
     load_campaign,
     load_description,
@@ -40,6 +45,7 @@ from rashomon.harness.campaign.load import (
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
+    BadInput,
 )
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import source_of
@@ -49,7 +55,11 @@ from rashomon.harness.text import counted
 
 
 @click.command("run")
-@campaign_argument
+@campaigns_argument
+@click.option("--expect", type=click.Choice(["valid"]),
+              help="Replace the expectation of every case, so that a finding fails if it recurs.")  # fmt: skip
+@click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="MINUTES",
+              help="The time for all runs together. Default: no limit.")  # fmt: skip
 @cluster_option
 @click.option("--seed", type=click.IntRange(min=0), metavar="N", help="Run every case once, with this random seed.")
 @click.option("--duration", type=SECONDS, metavar="SECONDS",
@@ -70,7 +80,9 @@ from rashomon.harness.text import counted
 @json_option
 @click.option("--dry-run", is_flag=True, help="Print the cases with all defaults filled in, without running anything.")
 def run_command(
-    campaign: Path,
+    campaigns: Sequence[Path],
+    expect: Literal["valid"] | None,
+    minutes: float | None,
     cluster: Literal["local", "docker", "simulated"] | None,
     seed: int | None,
     duration: float | None,
@@ -87,6 +99,10 @@ def run_command(
     CAMPAIGN is a YAML file, or the name of a built-in campaign from `rashomon list campaigns`. It can also be a system
     description, which runs once without faults, by default on three replicas.
 
+    Several campaigns, or a directory of campaigns, run as one. With `--expect valid`, the findings that `rashomon explore` has
+    saved are regression tests: each is repeated as often as its rate of recurrence requires, or until the time is up. The exit
+    code is 1 if a finding recurs, and 2 if a finding had no conclusive repeat.
+
     Press Ctrl-C once to end the run early: faults are healed, the cluster is stopped, and the recorded history is
     checked. Press it again to skip the checks.
 
@@ -98,16 +114,28 @@ def run_command(
     rashomon run quickstart --cluster simulated
     rashomon run partitioned --only "a single coordinator"
     rashomon run multi-paxos --dry-run
+    rashomon run findings/ --expect valid --minutes 3
 
     Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4 a
     run failed, 130 interrupted.
     """
     overrides = Overrides(cluster=cluster, seed=seed, duration_seconds=duration, replicas=replicas)
+    deadline = time.monotonic() + 60 * (minutes or math.inf)
+    campaign = campaigns[0]
+    is_combined = bool(expect or minutes or len(campaigns) > 1 or campaign.is_dir())
     with json_output("run", print_json) as fields:
-        with loading_campaign(campaign, results, dry_run):
-            is_description = describes_system(campaign)
-            load = load_description if is_description else load_campaign
-            all_cases = load(campaign, overrides)
+        if is_combined and executor != "processes":
+            raise BadInput("--executor needs a single campaign file, without --expect and --minutes")
+        with loading_campaign(Path(REGRESSIONS) if is_combined else campaign, results, dry_run):
+            if is_combined:
+                from rashomon.harness.runs.regressions import load_repeated, run_in_turns  # slow to import
+
+                repeated = load_repeated(campaign_files(campaigns), overrides, expect)
+                all_cases = [item.case for item in repeated.values()]
+            else:
+                is_description = describes_system(campaign)
+                load = load_description if is_description else load_campaign
+                all_cases = load(campaign, overrides)
             reject_ignored_overrides(overrides, all_cases)
             cases = select_cases(all_cases, only)
         if dry_run:
@@ -123,6 +151,9 @@ def run_command(
         with starting(cases, results):
             check_requirements(cases)
         with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):
+            if is_combined:
+                schedule = partial(run_in_turns, repeated, deadline)
+                sys.exit(run_campaign(cases, results, interrupt, stories=story, fields=fields, schedule=schedule))
             rerun = partial(_rerun_command, campaign, overrides)
             code = run_campaign(cases, results, interrupt, workers, story, fields, rerun)
             if (

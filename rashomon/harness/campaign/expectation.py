@@ -49,6 +49,8 @@ class Expectation(NamedTuple):
 
     @classmethod
     def from_spec(cls, spec: RunSpec) -> Expectation:
+        if spec.expect != "violation":  # the anomalies remain in the spec of a finding whose expectation is overridden
+            return cls(spec.expect)
         return cls(spec.expect, spec.expected_anomalies, spec.tolerated_anomalies)
 
     def as_spec_fields(self) -> dict[str, Any]:

@@ -67,6 +67,7 @@ from rashomon.harness.campaign.locate import (
     DESCRIPTION_KEYS,
     locate_systems,
 )
+from rashomon.harness.campaign.recurrence import Recurrence, stored_recurrence
 from rashomon.harness.campaign.unsent_operations import check_operation_names
 from rashomon.harness.campaign.validate import leaderless_systems
 from rashomon.harness.checkers.run.availability import Availability
@@ -96,6 +97,8 @@ _log = logging.getLogger(__name__)
 
 LATEST = "latest"
 """The name of the symbolic link in the results directory that points to the newest run."""
+REGRESSIONS = "regressions"
+"""The name under which several campaigns run as one."""
 SEARCH_STATE = "explore-real.json"
 """The file of a search on real replicas, next to which it saves a campaign for each finding."""
 _REPLICAS_OF_DESCRIPTION = 3
@@ -128,6 +131,11 @@ class _File(BaseModel):
     symptoms: list[dict[str, Any]] = Field(
         default=[],
         description="In the file of a finding, the facts by which an entry of `accept` recognizes that finding.",
+    )
+    recurrence: Recurrence = Field(
+        default=Recurrence(),
+        description="How often a search has reproduced the finding that it saved in this file, as in `{shown: 3, runs: 4}`. "
+        "`rashomon run --expect valid` derives the number of repeats from it.",
     )
     cases: list[dict[str, Any]] = Field(
         default=[],
@@ -219,6 +227,19 @@ def load_description(path: Path, overrides: Overrides) -> list[RunSpec]:
 def describes_system(path: Path) -> bool:
     """Return whether the file is a system description. Raises `BadInput` if it is not valid YAML."""
     return path.is_file() and _is_description(_read_campaign_or_system(path))  # a pipe can be read only once
+
+
+def campaign_files(paths: Sequence[Path]) -> list[Path]:
+    """Replace each directory by its YAML files, except for system descriptions. Raises `BadInput` if it has none."""
+    files = []
+    for path in paths:
+        listed = (
+            [file for file in sorted(path.glob("*.y*ml")) if not describes_system(file)] if path.is_dir() else [path]
+        )
+        if not listed:
+            raise BadInput(f"{path}: the directory has no campaign: copy the file of a finding into it")
+        files += listed
+    return list(dict.fromkeys(files))
 
 
 def parse_campaign(
@@ -327,9 +348,11 @@ def _load(
     path = document.path
     cases, effects = _cases_of(document, overrides or Overrides())
     is_builtin = path.resolve().parent == BUILTIN_CAMPAIGNS.resolve()  # it is written for all kinds of cluster
-    is_finding = path.match("finding-*.yaml") and path.with_name(SEARCH_STATE).exists()
-    if not (is_generated or is_builtin or is_finding):
+    is_in_search = path.match("finding-*.yaml") and path.with_name(SEARCH_STATE).exists()
+    is_finding = is_in_search or stored_recurrence(document.data) is not None
+    if not (is_generated or is_builtin or is_in_search):
         _reject_secrets(document)
+    if not (is_generated or is_builtin or is_finding):
         _check_effects(document, effects, left_to_search)
         _check_systems(path, cases)
     return cases if is_generated or is_finding else list(map(with_own_keys, cases))

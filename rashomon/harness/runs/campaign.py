@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -37,6 +37,8 @@ class CampaignRunner:
         self.interrupt = interrupt
         self.stops_at_unexpected = False
         """Whether the remaining cases are skipped after a case that fails or does not end as expected."""
+        self.schedule: Callable[[CampaignRunner], None] | None = None
+        """A function that runs the cases in another order, and fills in `runs` and `not_started`."""
         self.client_bugs: Mapping[str, str] = {}
         """The bug that the client check found in each faulty client, by system."""
         self.check_violations: Sequence[CheckViolation] = ()
@@ -72,14 +74,19 @@ class CampaignRunner:
         """Show a violation in the check of a client that no case has shown."""
 
     def run(self) -> None:
+        """Run the cases in order, or let `schedule` run them."""
+        check_results_writable(self.results)
+        ensure_index(campaign_directory(self.results, self.cases[0].campaign))
+        self.show_start()
+        (self.schedule or CampaignRunner._run_in_order)(self)
+        self._add_check_violations()
+
+    def _run_in_order(self) -> None:
         """Run the cases in order. A failed case stops the campaign only if `stops_at_unexpected` is set.
 
         If a case sets `until_violation`, its remaining seeds are skipped once one seed has produced the violation that
         the case looks for. The result of each case is entered into the campaign's JUnit file as soon as it is known.
         """
-        check_results_writable(self.results)
-        ensure_index(campaign_directory(self.results, self.cases[0].campaign))
-        self.show_start()
         waiting = self.not_started
         while waiting:
             case = waiting.pop(0)
@@ -107,7 +114,6 @@ class CampaignRunner:
             if self.stops_at_unexpected and not result.as_expected and waiting:
                 self.show_early_stop(len(waiting))
                 break
-        self._add_check_violations()
 
     def _add_check_violations(self) -> None:
         """List the check of a client as a further run, if it alone has shown that its system is broken."""

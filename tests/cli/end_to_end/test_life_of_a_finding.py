@@ -1,0 +1,113 @@
+"""The commands of docs/how-to/use-in-ci.md, on a small store in a Git repository."""
+
+from __future__ import annotations
+
+import os
+import random
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support import ROOT, journal_store
+from tests.support.trial import Trial
+from tests.support.wired import require_networks
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+
+PAGE = (ROOT / "docs/how-to/use-in-ci.md").read_text()
+DESCRIPTION = """\
+run: exec python3 -S $HERE/store.py
+http:
+  port: 8000
+  operations:
+    read: {request: "GET /{key}", result: ""}
+    write: {request: "PUT /{key}", body: "{value}"}
+    delete: {request: "DELETE /{key}"}
+"""
+FINDING = """\
+name: ours
+description: 'lost write: reproduced in 2 of 4 runs'
+systems: ../../../store.yaml
+replicas: 1
+workloads:
+  register: {single_write: 1}
+faults:
+  a replica is killed:
+  - kill: {at_seconds: [1], for_seconds: 0.2}
+duration_seconds: 2
+recovery_seconds: 3
+seeds: [5, 8]
+expect:
+  violation: [lost write]
+until_violation: true
+"""
+
+
+class Project:
+    """A repository with the store, in which commands run as in a user's shell."""
+
+    def __init__(self, directory: Path) -> None:
+        require_networks()
+        self.root = directory / "project"
+        self.root.mkdir()
+        self.environment = {
+            **os.environ,
+            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "TMPDIR": str(Trial(directory).state),
+            "GIT_CONFIG_GLOBAL": os.devnull,
+        }
+        shutil.copy(journal_store.__file__, self.root / "store.py")
+        (self.root / "store.yaml").write_text(DESCRIPTION)
+        (self.root / ".gitignore").write_text("results/\n")
+        self.shell("git init -q && git config user.name Test && git config user.email test@example.com")
+
+    def shell(self, commands: str, code: int = 0) -> str:
+        done = subprocess.run(
+            ["sh", "-ec", commands],
+            cwd=self.root,
+            env=self.environment,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+        )
+        print(f"$ {commands}\n{done.stdout}")
+        assert done.returncode == code
+        return done.stdout
+
+    def set_bug(self, name: str, is_present: bool) -> None:
+        file = self.root / "store.py"
+        file.write_text(re.sub(rf"(?m)^{name} = .*", f"{name} = {is_present}", file.read_text()))
+
+    def commit(self, subject: str) -> None:
+        self.shell(f"git add -A && git commit -q --allow-empty -m '{subject}'")
+
+
+def test_the_recipe_for_git_bisect_finds_a_bug_that_shows_in_half_of_its_runs(tmp_path):
+    """Commit 8, which Git tests first, does not start. Only the last commit has `findings/`."""
+    project = Project(tmp_path)
+    rng = random.Random(1)
+    (tmp_path / "coins").write_text("".join(rng.choice("01") for _ in range(200)))
+    (project.root / "store.yaml").write_text(DESCRIPTION.replace("exec", f"COIN_FILE={tmp_path}/coins exec"))
+    (project.root / "Makefile").write_text("all:\n")
+    project.commit("the release")
+    project.shell("git tag v1.0")
+    source = (project.root / "store.py").read_text()
+    for number in range(1, 17):
+        (project.root / "store.py").write_text(f"{source}# {number}\n" if number != 8 else "import missing\n")
+        project.set_bug("FORGETS_WRITES", number >= 11)
+        if number == 16:
+            (project.root / "findings").mkdir()
+            (project.root / "findings/lost-write.yaml").write_text(FINDING)
+        project.commit(f"change {number}")
+
+    (recipe,) = re.findall(r"```shell\n([^`]*git bisect run[^`]*)```", PAGE)
+    output = project.shell(recipe)
+
+    guilty = project.shell("git rev-parse ':/change 11'").strip()
+    assert f"{guilty} is the first bad commit" in output
+    assert project.shell("git status --short && git log -1 --format=%s") == "change 16\n"

@@ -1,0 +1,255 @@
+"""`rashomon run` with several campaigns, `--expect valid` or `--minutes`."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from dataclasses import replace
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+import yaml
+from click.testing import CliRunner
+
+from rashomon.cli import campaign as campaign_command
+from rashomon.cli.hand_over import _system_names
+from rashomon.cli.main import main
+from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.checkers.guarantees import WRITES_KEPT
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA
+from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.history.counts import Counts
+from rashomon.harness.run_result import RunGuarantees, RunResult
+from rashomon.harness.runs.directories import make_run_directory
+from tests.support.external_systems import HTTP
+
+FINDING = {
+    "name": "ours",
+    "systems": "raft",
+    "faults": {"kill": {"at_seconds": [1]}},
+    "seeds": [5, 8],
+    "expect": {"violation": "lost write"},
+    "until_violation": True,
+    "recurrence": {"shown": 2, "runs": 4},
+}
+PASSED = RunGuarantees(names=[WRITES_KEPT], passed={WRITES_KEPT: ["crash"]}, met={"crash": Counts()})
+CHANGES_BY_OUTCOME = {
+    "valid": {},
+    "violation": {"verdict": "violation", "anomalies": ["lost write"]},
+    "unknown": {"verdict": "unknown"},
+    "no fault": {"guarantees": replace(PASSED, met={})},
+    "not exposed": {"guarantees": replace(PASSED, passed={})},
+    "missing": {"verdict": "unknown", "checks": [CheckResult("durability", "unknown", "", unmet=WAITED_FOR_DATA)]},
+    "endless": {"verdict": "unknown", "interrupted": True},
+    "Ctrl-C": {"verdict": "unknown", "interrupted": True},
+}
+
+
+class StagedRuns:
+    """Replaces the clusters. The last outcome of a file stands for all further runs."""
+
+    def __init__(self):
+        self.outcomes_by_file = {}
+        self.cases = []
+
+    def add(self, name, *outcomes, **keys):
+        campaign = {key: value for key, value in {**FINDING, **keys}.items() if value is not None}
+        Path(f"findings/{name}.yaml").write_text(yaml.safe_dump(campaign))
+        self.outcomes_by_file[name] = list(outcomes)
+
+    @property
+    def order(self):
+        return "".join(Path(case.case.partition(":")[0]).stem for case in self.cases)
+
+    def __call__(self, out, title, case, results, interrupt: threading.Event, *arguments, **options):
+        self.cases.append(case)
+        outcomes = self.outcomes_by_file[self.order[-1]]
+        outcome = outcomes.pop(0) if len(outcomes) > 1 else outcomes[0]
+        directory = make_run_directory(results, case)
+        if outcome == "failed":
+            return RunFailed("n1 did not start"), directory
+        if outcome == "Ctrl-C":
+            interrupt.set()
+        if outcome == "endless":
+            assert interrupt.wait(60)
+        stored = {key: getattr(case, key) for key in ("campaign", "case", "seed", "cluster", "expect")}
+        run = RunResult(directory, verdict="valid", reason=outcome, guarantees=PASSED, **stored)
+        run = replace(run, **CHANGES_BY_OUTCOME[outcome])
+        return replace(run, as_expected=Expectation.from_spec(case).is_met(run.verdict, run.anomalies)), directory
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("findings").mkdir()
+
+
+@pytest.fixture
+def staged(monkeypatch):
+    monkeypatch.setattr(campaign_command, "run_case", runs := StagedRuns())
+    return runs
+
+
+def run(*arguments):
+    return CliRunner().invoke(main, ["run", *arguments], catch_exceptions=False)
+
+
+def check(*options):
+    return run("findings/", "--expect", "valid", *options)
+
+
+def junit_outcomes():
+    cases = ElementTree.parse("results/regressions/junit.xml").iter("testcase")
+    return {case.get("name").partition(":")[0]: case[-1].tag for case in cases}
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "runs", "code", "tag"),
+    [
+        (["valid"], 6, 0, "system-out"),
+        (["valid", "valid", "violation"], 3, 1, "failure"),
+        (["unknown", "no fault", "valid"], 8, 0, "system-out"),
+        (["valid", "unknown"], 12, 0, "system-out"),
+        (["unknown"], 12, 2, "error"),
+        (["no fault"], 12, 2, "error"),
+        (["not exposed"], 12, 2, "error"),
+        (["valid", "missing"], 2, 2, "error"),
+        (["valid", "failed"], 2, 4, "error"),
+    ],
+)
+def test_a_finding_is_repeated_until_it_recurs_or_has_enough_conclusive_repeats(staged, outcomes, runs, code, tag):
+    staged.add("a", *outcomes)
+    assert (check().exit_code, len(staged.cases), junit_outcomes()) == (code, runs, {"findings/a.yaml": tag})
+
+
+@pytest.mark.parametrize(
+    ("keys", "runs"),
+    [
+        ({"recurrence": {"shown": 0, "runs": 4}}, 11),
+        ({"recurrence": None, "description": "lost write: reproduced in 1 of 4 runs"}, 8),
+        ({"recurrence": None}, 6),
+        ({"seeds": list(range(9))}, 9),
+        ({"expect": "valid", "until_violation": None}, 6),
+        ({"expect": "valid", "until_violation": None, "recurrence": None}, 2),
+    ],
+)
+def test_the_number_of_repeats_follows_from_the_file(staged, keys, runs):
+    staged.add("a", "valid", **keys)
+    assert (check().exit_code, len({case.seed for case in staged.cases})) == (0, runs)
+
+
+def test_findings_take_turns_and_begin_with_their_stored_seeds(staged):
+    staged.add("a", "valid", "violation")
+    staged.add("b", "valid")
+    staged.add("c", "unknown", "violation")
+    assert (check().exit_code, staged.order) == (1, "abcabcbbbb")
+    assert [case.seed for case in staged.cases[:6]] == [5, 5, 5, 8, 8, 8]
+    assert [*junit_outcomes().values()] == ["failure", "system-out", "failure"]
+
+
+def test_a_repeat_waits_for_the_same_anomalies_as_its_search(staged):
+    staged.add("a", "violation")
+    check()
+    (case,) = staged.cases
+    assert (case.expected_anomalies, Expectation.from_spec(case)) == (("lost write",), Expectation("valid"))
+
+
+def test_a_crash_point_that_a_fix_has_renamed_is_tried_after_any_call(staged):
+    Path("store.yaml").write_text(f"run: exec true\n{HTTP}")
+    faults = {"kill": {"trigger": {"call": ["rename a to b after write a"]}}}
+    staged.add("a", "no fault", "violation", systems="../store.yaml", faults=faults)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("rashomon.cli.run.check_requirements", lambda cases: None)
+        patch.setattr("rashomon.harness.runs.client_check._needs_check", lambda case: False)
+        check()
+    points = [case.nemesis.streams[0].trigger.call for case in staged.cases]
+    assert points == [["rename a to b after write a"], ["rename a to b"]]
+
+
+@pytest.mark.parametrize(("outcomes", "code"), [(["endless"], 2), (["valid", "endless"], 0)])
+def test_the_time_limit_ends_a_run_without_counting_as_an_interrupt(staged, monkeypatch, outcomes, code):
+    staged.add("a", *outcomes)
+    with monkeypatch.context() as patch:  # the time passes only while the endless run waits
+        timers = []
+        patch.setattr(threading.Timer, "start", lambda timer: timers.append(timer))
+
+        def run_case(*arguments, **options):
+            if staged.outcomes_by_file["a"] == ["endless"]:
+                patch.setattr(time, "monotonic", lambda now=time.monotonic: now() + timers[0].interval)
+                timers[0].function()
+            return staged(*arguments, **options)
+
+        patch.setattr(campaign_command, "run_case", run_case)
+        document = json.loads(check("--minutes", "10", "--json").stdout)
+    assert (document["exit_code"], document["interrupted"], len(staged.cases)) == (code, False, len(outcomes))
+
+
+def test_a_finding_without_a_turn_is_unknown(staged):
+    staged.add("a", "valid")
+    done = check("--minutes", "1e-9", "--json")
+    assert (done.exit_code, json.loads(done.stdout)["verdict"]) == (2, "unknown")
+    assert junit_outcomes() == {"findings/a.yaml": "error"}
+
+
+def test_ctrl_c_does_not_pass(staged):
+    staged.add("a", "valid", "Ctrl-C")
+    assert (check().exit_code, staged.order) == (130, "aa")
+
+
+def test_a_removed_finding_leaves_the_junit_file(staged):
+    staged.add("a", "violation")
+    staged.add("b", "valid")
+    check()
+    Path("findings/a.yaml").unlink()
+    assert (check().exit_code, junit_outcomes()) == (0, {"findings/b.yaml": "system-out"})
+
+
+def test_several_paths_keep_their_expectations_without_the_flag(staged):
+    staged.add("a", "valid", "valid", "violation")
+    staged.add("b", "valid", expect="valid", until_violation=None, recurrence=None, seeds=1)
+    assert (run("findings/a.yaml", "findings/b.yaml").exit_code, staged.order) == (0, "abaa")
+
+
+def test_only_selects_by_file(staged):
+    staged.add("a", "violation")
+    staged.add("b", "valid")
+    assert (check("--only", "b.yaml", "--seed", "3").exit_code, staged.order) == (0, "b")
+
+
+@pytest.mark.parametrize("text", [None, "systems: [", "services: {}"])
+def test_a_directory_without_valid_campaigns_is_rejected(text):
+    if text:
+        Path("findings/a.yaml").write_text(text)
+    done = check()
+    assert (done.exit_code, "rashomon: findings" in done.stderr) == (3, True)
+
+
+@pytest.mark.parametrize("mark", ["recurrence: {shown: 1, runs: 4}", "description: 'lost write: not repeated yet'"])
+def test_a_copied_finding_loads_as_in_its_search(mark):
+    Path("store.yaml").write_text(f"run: exec true\n{HTTP}")
+    Path("findings/other-store.yaml").write_text(f"run: exec true\n{HTTP}")
+    file = Path("findings/lost-write.yaml")
+    file.write_text("systems: ../../../store.yaml\nfaults: {kill: {weight: 2}}\n")
+    with pytest.raises(BadInput, match="`weight` has no effect"):
+        load_campaign(file)
+    file.write_text(f"{file.read_text()}{mark}\n")
+    (planned,) = json.loads(check("--dry-run", "--json").stdout)["planned"]
+    assert (
+        [planned["system"]["name"]]
+        == _system_names({"campaigns": [Path("findings")]})
+        == [str(Path.cwd() / "store.yaml")]
+    )
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("system", "code"), [({"primary-backup": {"replication": "async"}}, 1), ("raft", 0)])
+def test_a_simulated_finding_fails_until_its_system_is_replaced(system, code):
+    faults = {"partition": {"shape": "isolate", "target": "leader", "at_seconds": [1], "for_seconds": 2}}
+    keys = {"cluster": "simulated", "replicas": 3, "duration_seconds": 4, "clients": {"rate_per_second": 50}}
+    Path("findings/a.yaml").write_text(yaml.safe_dump({**FINDING, **keys, "systems": system, "faults": faults}))
+    done = check()
+    assert done.exit_code == code, done.output

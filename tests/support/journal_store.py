@@ -1,0 +1,67 @@
+"""An HTTP key-value server on port 8000 that replays its journal when it starts. Tests edit it to add bugs.
+
+If `COIN_FILE` names a file of digits, each new replica removes the first one, and has its bugs only if that digit is 1.
+"""
+
+import json
+import os
+import threading
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+FORGETS_WRITES = False
+FORGETS_DELETES = False
+
+
+def has_bugs():
+    coin = Path("coin")
+    if "COIN_FILE" in os.environ and not coin.exists():
+        digits = Path(os.environ["COIN_FILE"]).read_text()
+        Path(os.environ["COIN_FILE"]).write_text(digits[1:])
+        coin.write_text(digits[0])
+    return not coin.exists() or coin.read_text() == "1"
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def do_GET(self):
+        with lock:
+            value = values.get(self.path)
+        self.respond(value)
+
+    def do_PUT(self):
+        self.change(json.loads(self.rfile.read(int(self.headers["Content-Length"]))), FORGETS_WRITES)
+
+    def do_DELETE(self):
+        self.change(None, FORGETS_DELETES)
+
+    def change(self, value, forgets):
+        with lock:
+            if not (forgets and is_buggy):
+                os.write(journal, b"\n" + json.dumps([self.path, value]).encode())
+                os.fsync(journal)
+            values[self.path] = value
+        self.respond(None)
+
+    def respond(self, value):
+        body = json.dumps(value).encode()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *arguments):
+        pass
+
+
+if __name__ == "__main__":
+    values, lock, is_buggy = {}, threading.Lock(), has_bugs()
+    journal = os.open("journal", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+    os.fsync(journal)
+    for line in Path("journal").read_bytes().splitlines():
+        with suppress(ValueError):  # a crash can leave a part of a line
+            values.update([json.loads(line)])
+    ThreadingHTTPServer(("", 8000), Handler).serve_forever()
