@@ -243,6 +243,26 @@ def test_a_file_outside_the_project_is_uploaded(machine, store):
     assert "uploaded text" in (store / "results/latest/history.jsonl").read_text()
 
 
+@pytest.mark.long
+def test_a_copied_finding_recurs_in_the_runner(machine, store):
+    finding = {
+        "recurrence": {"shown": 4, "runs": 4},
+        "systems": "../../../store.yaml",
+        "workloads": {"register": {"single_write": 1}},
+        "faults": {"kill": {"at_seconds": [1], "for_seconds": 0.2}},
+        "duration_seconds": 3,
+        "recovery_seconds": 10,
+        "expect": {"violation": "lost write"},
+        "until_violation": True,
+    }
+    (store / "findings").mkdir()
+    (store / "findings/lost-write.yaml").write_text(yaml.safe_dump(finding))
+    _, errors = machine.run(store, "run", "findings/", "--expect", "valid", "--minutes", "5", expect=1)
+    assert NOTICE in errors
+    assert 'name="findings/lost-write.yaml: store' in (store / "results/regressions/junit.xml").read_text()
+    assert not machine.remains_of_tests()
+
+
 def test_the_image_has_the_hosts_versions(machine):
     (image,) = machine.docker("images", "--quiet", "rashomon-runner-packages").split()
     python = partial(machine.docker, "run", "--rm", "--network", "none", image, "python")
