@@ -69,7 +69,8 @@ class _Campaign(click.Path):
         path = Path(str(super().convert(value, param, ctx)))
         if self._or_system and str(path) in builtin_system_names() and not is_campaign_file(path):
             path = Path(locate_system(str(path), Path()))
-        path = find_campaign(path)
+        if not str(value).endswith("/"):  # `bugs/` is a directory, although `bugs` is a built-in campaign
+            path = find_campaign(path)
         if ctx is not None:
             ctx.with_resource(importable(path.parent))
         return path

@@ -228,6 +228,11 @@ def test_a_directory_without_valid_campaigns_is_rejected(text):
     assert (done.exit_code, "rashomon: findings" in done.stderr) == (3, True)
 
 
+def test_a_directory_may_have_the_name_of_a_built_in_campaign():
+    Path("bugs").mkdir()
+    assert "bugs: the directory has no campaign" in run("bugs/", "--expect", "valid").stderr
+
+
 @pytest.mark.parametrize("mark", ["recurrence: {shown: 1, runs: 4}", "description: 'lost write: not repeated yet'"])
 def test_a_copied_finding_loads_as_in_its_search(mark):
     Path("store.yaml").write_text(f"run: exec true\n{HTTP}")
