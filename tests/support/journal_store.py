@@ -1,10 +1,8 @@
-"""An HTTP key-value server on port 8000 that replays its journal when it starts. Tests edit it to add bugs.
-
-If `COIN_FILE` names a file of digits, each new replica removes the first one, and has its bugs only if that digit is 1.
-"""
+"""An HTTP key-value server on port 8000 that replays its journal when it starts. Tests edit it to add bugs."""
 
 import json
 import os
+import random
 import threading
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,15 +10,13 @@ from pathlib import Path
 
 FORGETS_WRITES = False
 FORGETS_DELETES = False
+SHARE_OF_BUGGY_RUNS = 1
 
 
 def has_bugs():
-    coin = Path("coin")
-    if "COIN_FILE" in os.environ and not coin.exists():
-        digits = Path(os.environ["COIN_FILE"]).read_text()
-        Path(os.environ["COIN_FILE"]).write_text(digits[1:])
-        coin.write_text(digits[0])
-    return not coin.exists() or coin.read_text() == "1"
+    """Decide at random whether the bugs show. The seed is the number of runs so far, so that a test is repeatable."""
+    runs = len(list(Path(__file__).parent.glob("results/regressions/*/run.yaml")))
+    return random.Random(runs).random() < SHARE_OF_BUGGY_RUNS
 
 
 class Handler(BaseHTTPRequestHandler):

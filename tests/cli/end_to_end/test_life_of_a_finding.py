@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import random
 import re
 import shutil
 import subprocess
@@ -75,13 +74,13 @@ class Project:
             text=True,
             check=False,
         )
-        print(f"$ {commands}\n{done.stdout}")
-        assert done.returncode == code
+        print(done.stdout, end="")
+        assert done.returncode == code, commands
         return done.stdout
 
-    def set_bug(self, name: str, is_present: bool) -> None:
+    def set(self, name: str, value: float) -> None:
         file = self.root / "store.py"
-        file.write_text(re.sub(rf"(?m)^{name} = .*", f"{name} = {is_present}", file.read_text()))
+        file.write_text(re.sub(rf"(?m)^{name} = .*", f"{name} = {value}", file.read_text()))
 
     def commit(self, subject: str) -> None:
         self.shell(f"git add -A && git commit -q --allow-empty -m '{subject}'")
@@ -90,16 +89,14 @@ class Project:
 def test_the_recipe_for_git_bisect_finds_a_bug_that_shows_in_half_of_its_runs(tmp_path):
     """Commit 8, which Git tests first, does not start. Only the last commit has `findings/`."""
     project = Project(tmp_path)
-    rng = random.Random(1)
-    (tmp_path / "coins").write_text("".join(rng.choice("01") for _ in range(200)))
-    (project.root / "store.yaml").write_text(DESCRIPTION.replace("exec", f"COIN_FILE={tmp_path}/coins exec"))
+    project.set("SHARE_OF_BUGGY_RUNS", 0.5)
     (project.root / "Makefile").write_text("all:\n")
     project.commit("the release")
     project.shell("git tag v1.0")
     source = (project.root / "store.py").read_text()
     for number in range(1, 17):
         (project.root / "store.py").write_text(f"{source}# {number}\n" if number != 8 else "import missing\n")
-        project.set_bug("FORGETS_WRITES", number >= 11)
+        project.set("FORGETS_WRITES", number >= 4)
         if number == 16:
             (project.root / "findings").mkdir()
             (project.root / "findings/lost-write.yaml").write_text(FINDING)
@@ -108,6 +105,8 @@ def test_the_recipe_for_git_bisect_finds_a_bug_that_shows_in_half_of_its_runs(tm
     (recipe,) = re.findall(r"```shell\n([^`]*git bisect run[^`]*)```", PAGE)
     output = project.shell(recipe)
 
-    guilty = project.shell("git rev-parse ':/change 11'").strip()
+    guilty = project.shell("git rev-parse ':/change 4'").strip()
     assert f"{guilty} is the first bad commit" in output
+    bad_commits = [step for step in output.split("running ") if "Exit code 1" in step]
+    assert any(step.count("regressions 1/1") > 1 for step in bad_commits), "the bug showed in every run"
     assert project.shell("git status --short && git log -1 --format=%s") == "change 16\n"
