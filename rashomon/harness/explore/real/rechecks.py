@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from rashomon.harness.campaign.recurrence import ATTEMPTS_PER_REPEAT
 from rashomon.harness.checkers.guarantees import REPLICAS_RECOVER
 from rashomon.harness.crash_points import ANY, files_of_point
 from rashomon.harness.diagnosis.cell_evidence import KEPT, format_size
@@ -28,8 +29,6 @@ from rashomon.harness.history.counts import MIB, Counts
 from rashomon.harness.history.point_coverage import PointCoverage
 from rashomon.harness.text import counted, join_names
 
-_ATTEMPTS_PER_REPEAT = 2
-"""An invocation gives up on a finding after this many attempts for each repeat that it needs, and goes on searching."""
 _FEW_WRITES = 100
 """A fix often slows a store down, so a repeat may have fewer writes than its finding, unless it has fewer than this."""
 _GUARANTEES_BY_COUNT: dict[str, tuple[str, ...]] = {
@@ -59,7 +58,7 @@ class Rechecks:
 
     def trials(self) -> Iterator[Trial]:
         for index, earlier in enumerate(self._state.earlier_findings):
-            if earlier.is_pending and self._attempts[index] < _ATTEMPTS_PER_REPEAT * earlier.needed:
+            if earlier.is_pending and self._attempts[index] < ATTEMPTS_PER_REPEAT * earlier.needed:
                 finding = earlier.finding
                 choice = replace(finding.best.choice, seed=_next_seed(earlier))
                 if earlier.new_points and ANY not in choice.points:

@@ -12,6 +12,7 @@ from typing import Literal
 from pydantic import BaseModel, Field
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.campaign.recurrence import Recurrence
 from rashomon.harness.checkers.diagnosis import Behavior
 from rashomon.harness.checkers.guarantees import LOSSES, guarantee_of, severity_rank
 from rashomon.harness.checkers.result import Verdict
@@ -38,10 +39,6 @@ REPETITIONS = 4
 USUAL_RECOVERY_SECONDS = 60
 _MAX_RECOVERY_SECONDS = 3600
 _RECOVERY_FACTOR = 3
-_MAX_CHANCE_OF_LUCK = 0.05
-_HIGHEST_ASSUMED_RATE = 0.4
-"""A few repetitions cannot prove a higher rate of a finding, and a change that does not fix the bug may lower the rate."""
-_LOWEST_ASSUMED_RATE = 0.25
 _MAX_NAMED_POINTS = 3
 _PHRASE_BY_CONTROL = {
     "untried": "not tried without partly written files yet",
@@ -349,6 +346,10 @@ class RealFinding(BaseModel):
         return self.is_final or self.is_scene or self.best.tried >= REPETITIONS
 
     @property
+    def recurrence(self) -> Recurrence:
+        return Recurrence(shown=len(self.best.showed), runs=self.best.tried)
+
+    @property
     def reproduction(self) -> str:
         """A phrase that says how often the finding has recurred, and whether its step is known."""
         if self.is_scene:
@@ -401,14 +402,8 @@ class EarlierFinding(BaseModel):
 
     @property
     def needed(self) -> int:
-        """The number of conclusive repeats that an unchanged bug is unlikely to pass, by Laplace's estimate of its rate.
-
-        Only repetitions measure the rate. Every finding has a run that discovered it, however rare its bug is.
-        """
-        best = self.finding.best
-        estimate = (len(best.showed) + 1) / (best.tried + 2)
-        rate = min(max(estimate, _LOWEST_ASSUMED_RATE), _HIGHEST_ASSUMED_RATE)
-        return math.ceil(math.log(_MAX_CHANCE_OF_LUCK) / math.log(1 - rate))
+        """The number of conclusive repeats after which it no longer counts."""
+        return self.finding.recurrence.needed_repeats
 
     @property
     def is_pending(self) -> bool:
