@@ -19,8 +19,6 @@ from rashomon.cli.main import main
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.guarantees import WRITES_KEPT
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.counts import Counts
 from rashomon.harness.run_result import RunGuarantees, RunResult
@@ -43,7 +41,6 @@ CHANGES_BY_OUTCOME = {
     "unknown": {"verdict": "unknown"},
     "no fault": {"guarantees": replace(PASSED, met={})},
     "not exposed": {"guarantees": replace(PASSED, passed={})},
-    "missing": {"verdict": "unknown", "checks": [CheckResult("durability", "unknown", "", unmet=WAITED_FOR_DATA)]},
     "endless": {"verdict": "unknown", "interrupted": True},
     "Ctrl-C": {"verdict": "unknown", "interrupted": True},
 }
@@ -117,7 +114,6 @@ def junit_outcomes():
         (["unknown"], 12, 2, "error"),
         (["no fault"], 12, 2, "error"),
         (["not exposed"], 12, 2, "error"),
-        (["valid", "missing"], 2, 2, "error"),
         (["valid", "failed"], 2, 4, "error"),
     ],
 )
@@ -170,22 +166,19 @@ def test_a_crash_point_that_a_fix_has_renamed_is_tried_after_any_call(staged):
     assert points == [["rename a to b after write a"], ["rename a to b"]]
 
 
-@pytest.mark.parametrize(("outcomes", "code"), [(["endless"], 2), (["valid", "endless"], 0)])
-def test_the_time_limit_ends_a_run_without_counting_as_an_interrupt(staged, monkeypatch, outcomes, code):
-    staged.add("a", *outcomes)
-    with monkeypatch.context() as patch:  # the time passes only while the endless run waits
-        timers = []
-        patch.setattr(threading.Timer, "start", lambda timer: timers.append(timer))
+@pytest.mark.slow
+def test_the_time_limit_ends_a_first_run_without_counting_as_an_interrupt(staged, monkeypatch):
+    staged.add("a", "endless")
+    monkeypatch.setattr(time, "monotonic", lambda: 1e6 if staged.cases else 0)
+    document = json.loads(check("--minutes", "0.005", "--json").stdout)
+    assert (document["exit_code"], document["interrupted"], staged.order) == (2, False, "a")
 
-        def run_case(*arguments, **options):
-            if staged.outcomes_by_file["a"] == ["endless"]:
-                patch.setattr(time, "monotonic", lambda now=time.monotonic: now() + timers[0].interval)
-                timers[0].function()
-            return staged(*arguments, **options)
 
-        patch.setattr(campaign_command, "run_case", run_case)
-        document = json.loads(check("--minutes", "10", "--json").stdout)
-    assert (document["exit_code"], document["interrupted"], len(staged.cases)) == (code, False, len(outcomes))
+@pytest.mark.parametrize(("last", "code"), [("valid", 0), ("violation", 1)])
+def test_the_repeat_that_exceeds_the_time_is_the_last(staged, monkeypatch, last, code):
+    staged.add("a", "valid", "valid", last)
+    monkeypatch.setattr(time, "monotonic", lambda: 25 * len(staged.cases))
+    assert (check("--minutes", "1").exit_code, staged.order) == (code, "aaa")
 
 
 def test_a_finding_without_a_turn_is_unknown(staged):

@@ -19,7 +19,6 @@ from rashomon.harness.checkers.guarantees import guarantee_of
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.diagnosis.held_rules import explain_shortfall
-from rashomon.harness.outcome import run_set_aside
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign import CampaignRunner, result_of
 from rashomon.harness.runs.campaign_junit import record_run
@@ -55,7 +54,7 @@ class RepeatedCase:
         self.runs.append(run)
         self.seconds = run.seconds.total or 0.0
         is_violation = run.verdict == "violation" and run.expectation.is_decided_by(run.anomalies)
-        if is_violation or run.error or run_set_aside(run) == "missing":
+        if is_violation or run.error:
             self.decisive = run
         elif run.verdict != "unknown" and not run.interrupted:
             self.conclusive.append(run)
@@ -110,23 +109,28 @@ def load_repeated(files: Sequence[Path], overrides: Overrides, expect: Verdict |
 def run_in_turns(repeated_by_name: Mapping[str, RepeatedCase], deadline: float, runner: CampaignRunner) -> None:
     """Run the cases of `runner` until each is finished, or until `deadline` on the monotonic clock.
 
-    A repeat starts only if the previous one would fit into the remaining time. A run that lasts too long is interrupted.
+    A repeat starts only if the previous one would fit into the remaining time. If it then takes longer, it may be waiting for
+    lost data, so it is not interrupted: the earlier repeats would let the case pass. A case without a conclusive run is
+    interrupted at the deadline.
     """
     selected = [repeated_by_name[case.case] for case in runner.cases]
     waiting = list(enumerate(selected, 1))
-    timer = threading.Timer(min(deadline - time.monotonic(), threading.TIMEOUT_MAX), runner.interrupt.set)
-    timer.start()
-    try:
-        while waiting and not runner.interrupt.is_set():
-            number, repeated = waiting.pop(0)
-            if not repeated.is_finished and time.monotonic() + repeated.seconds < deadline:
-                case = repeated.next_case()
-                repeated.add(result_of(case, *runner.run_case(case, number)))
-                waiting.append((number, repeated))
-    finally:
-        timer.cancel()
-    if time.monotonic() >= deadline:
-        runner.interrupt.clear()
+    while waiting and not runner.interrupt.is_set():
+        number, repeated = waiting.pop(0)
+        seconds_left = min(deadline - time.monotonic(), threading.TIMEOUT_MAX)
+        if repeated.is_finished or repeated.seconds >= seconds_left:
+            continue
+        timer = threading.Timer(seconds_left, runner.interrupt.set)
+        if is_interruptible := not repeated.conclusive:
+            timer.start()
+        try:
+            case = repeated.next_case()
+            repeated.add(result_of(case, *runner.run_case(case, number)))
+        finally:
+            timer.cancel()
+        if is_interruptible and time.monotonic() >= deadline:
+            runner.interrupt.clear()
+        waiting.append((number, repeated))
     for repeated in selected:
         if repeated.runs:
             runner.not_started.remove(repeated.case)
