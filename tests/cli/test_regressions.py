@@ -138,6 +138,12 @@ def test_the_number_of_repeats_follows_from_the_file(staged, keys, runs):
     assert (check().exit_code, len({case.seed for case in staged.cases})) == (0, runs)
 
 
+@pytest.mark.parametrize(("needed", "code"), [(["crash"], 0), (["pause"], 2), ([], 2)])
+def test_a_repeat_needs_only_the_faults_on_which_the_finding_depends(staged, needed, code):
+    staged.add("a", "valid", faults={"both": ["kill", "pause"]}, symptoms=[{"faults": needed}])
+    assert check().exit_code == code
+
+
 def test_findings_take_turns_and_begin_with_their_stored_seeds(staged):
     staged.add("a", "valid", "violation")
     staged.add("b", "valid")

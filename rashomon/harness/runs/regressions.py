@@ -33,6 +33,8 @@ class RepeatedCase:
     case: RunSpec
     repeats: int
     """For a finding, the number of conclusive repeats that it needs. Otherwise 0, and each seed runs once."""
+    fault_kinds: set[str]
+    """The kinds of fault that a conclusive repeat needs."""
     seeds: list[int] = field(default_factory=list)
     seconds: float = 0.0
     """The length of the latest run."""
@@ -49,7 +51,7 @@ class RepeatedCase:
         return case.model_copy(update={"seed": seed})
 
     def add(self, run: RunResult) -> None:
-        if self.repeats and run.verdict == "valid" and (doubt := _why_inconclusive(self.case, run)):
+        if self.repeats and run.verdict == "valid" and (doubt := _why_inconclusive(self.case, self.fault_kinds, run)):
             run = replace(run, verdict="unknown", reason=doubt, as_expected=False)
         self.runs.append(run)
         self.seconds = run.seconds.total or 0.0
@@ -74,11 +76,10 @@ def _with_wider_points(case: RunSpec) -> RunSpec:
     return case.model_copy(update={"nemesis": nemesis})
 
 
-def _why_inconclusive(case: RunSpec, run: RunResult) -> str:
+def _why_inconclusive(case: RunSpec, kinds: set[str], run: RunResult) -> str:
     """Return why a valid run could not have shown the finding that its campaign expects, or an empty string."""
     if run.guarantees is None or run.accepted:
         return ""
-    kinds = set(planned_kinds(case))
     if lacking := kinds - run.guarantees.met.keys():
         return f"no fault of the kind `{min(lacking)}` took effect"
     for guarantee in map(guarantee_of, case.expected_anomalies[:1]):
@@ -96,13 +97,18 @@ def load_repeated(files: Sequence[Path], overrides: Overrides, expect: Verdict |
     changes = {"expect": expect, "until_violation": False} if expect else {}
     for file in files:
         cases = load_campaign(file, overrides)
-        recurrence = stored_recurrence(read_document(file).data)
+        data = read_document(file).data
+        recurrence = stored_recurrence(data)
+        own_kinds = {kind for symptom in data.get("symptoms", ()) for kind in symptom.get("faults", ())}
         for case in cases:
             is_finding = bool(recurrence or (expect and case.expect == "violation"))
             name = f"{file}: {without_seed(case.case) if is_finding or case.until_violation else case.case}"
             renamed = case.model_copy(update={"campaign": REGRESSIONS, "case": name, **changes})
             repeats = (recurrence or Recurrence()).needed_repeats if is_finding and overrides.seed is None else 0
-            repeated_by_name.setdefault(name, RepeatedCase(renamed, repeats)).seeds.append(case.seed)
+            kinds = set(planned_kinds(case))
+            repeated_by_name.setdefault(name, RepeatedCase(renamed, repeats, kinds & own_kinds or kinds)).seeds.append(
+                case.seed
+            )
     return repeated_by_name
 
 
