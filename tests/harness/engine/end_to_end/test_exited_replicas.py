@@ -124,6 +124,7 @@ def test_a_replica_that_exits_while_the_first_run_begins_is_not_restarted(
         assert cluster.state("n1") == "down"
 
 
+@pytest.mark.usefixtures("real_files")
 def test_the_probe_ends_with_the_last_replica(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     script = "$PYTHON -S $HERE/store.py 8000 data & until [ -e $HERE/exit ]; do sleep 0.1; done; exit 5"
     description = describe_single_server(tmp_path, script)
