@@ -441,7 +441,8 @@ def _cases_of(document: Document, overrides: Overrides) -> tuple[list[RunSpec], 
 
 def _with_symptoms(entry: dict[str, Any], directory: Path) -> dict[str, Any]:
     """Return the campaign entry with the symptoms of the findings that it accepts, so that it no longer needs their files."""
-    if accept := _ACCEPT.validate_python({"accept": entry.get("accept", [])})["accept"]:
+    accept = _ACCEPT.validate_python({"accept": entry.get("accept", [])})["accept"]
+    if any(item.finding for item in accept):
         return {**entry, "accept": [item.with_symptoms(directory).model_dump() for item in accept]}
     return entry
 

@@ -17,6 +17,9 @@ from rashomon.harness.diagnosis.acceptance.entries import are_accepted, narrowes
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.allowances import describe_allowances
 from rashomon.harness.explore.real.choice import Allowances
+from rashomon.harness.history.response_forms import as_flow_yaml
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.measured import Measured
 from rashomon.simulation.generate.run import generate_run
 
 OPERATIONS = {
@@ -173,3 +176,10 @@ def test_the_lines_of_allowances_load(load):
     assert load(description=consistency).checks == load(**consistency).checks
     assert load(systems="postgresql", **levels).levels == allowances.levels
     assert load(**setup).synced_setup
+
+
+@pytest.mark.parametrize("failover", [{}, {"failover_seconds": 0.4}, {"no_failover_within_seconds": 30}], ids=str)
+def test_the_line_with_the_measured_times_loads(load, failover):
+    measured = Measured(start_seconds=1.5, restart_seconds=0.5, **failover)
+    case = load(description=yaml.safe_load(f"measured: {as_flow_yaml(measured.as_keys)}"))
+    assert make_system(case.system.name).measured == measured

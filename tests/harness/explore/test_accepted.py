@@ -10,8 +10,10 @@ from xml.etree import ElementTree
 import pytest
 import yaml
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.harness.explore.real import subject
+from rashomon.harness.explore.real.accepted_repeats import repeats_of_accepted
 from rashomon.harness.explore.real.allowances import needed_allowances
 from rashomon.harness.explore.real.findings import sighting_in
 from rashomon.harness.explore.real.resume import new_state
@@ -22,7 +24,7 @@ from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.run_result import RunGuarantees, RunResult
 from tests.harness.explore.test_real_resume import explore  # noqa: F401
 from tests.harness.explore.test_real_search import VALID, can_lose_power  # noqa: F401
-from tests.support.search_runs import POWER_LOSS, STORE, choice_of, damage, violation
+from tests.support.search_runs import POWER_LOSS, STORE, choice_of, damage, subjects_of, violation
 
 pytestmark = pytest.mark.slow
 
@@ -178,3 +180,25 @@ def test_a_finding_counts_again_once_its_file_names_another_bug(explore):  # noq
     _, document, output = explore(VALID)
     assert document["exit_code"] == 1
     assert "not shown to be fixed yet: earlier finding 1, replica behind" in output
+
+
+def test_the_repeat_of_an_accepted_finding_is_not_limited_by_the_share_for_repeats(explore):  # noqa: F811
+    paste_printed_entry(explore(BEHIND)[2], "mine.yaml")
+    subjects = subjects_of(Path("plan.yaml"))
+    search = Search(subjects, new_state(subjects, 1), list(repeats_of_accepted(subjects, Path("plan.yaml"))))
+    assert search.next_trial(seconds_for_repeats=0).purpose == "regression"
+
+
+def test_another_finding_in_the_repeat_is_new_and_its_file_needs_no_other(explore):  # noqa: F811
+    accepted = paste_printed_entry(explore(BEHIND)[2], "plan.yaml")
+    _, document, output = explore(violation(damage("no progress", "crash")))
+    assert document["exit_code"] == 1 and "new: finding 1, no progress" in output
+    Path(yaml.safe_load(accepted.guarantees.accepted[0].entry)["finding"]).unlink()
+    (case,) = load_campaign(Path(document["directory"]) / "finding-1.yaml")
+    assert [symptom.anomaly for entry in case.accept for symptom in entry.symptoms] == ["replica behind"]
+
+
+def test_other_entries_of_a_campaign_keep_their_form_so_that_its_saved_search_resumes(tmp_path):
+    entries = [{"stale_seconds": 1, "reason": "Known."}]
+    (tmp_path / "plan.yaml").write_text(yaml.safe_dump({"systems": str(STORE), "accept": entries}))
+    assert repr(subjects_of(tmp_path / "plan.yaml")[0].entry["accept"]) == "[{'reason': 'Known.', 'stale_seconds': 1}]"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,7 @@ from rashomon.harness.yaml_document import read_document, to_list
 
 def repeats_of_accepted(subjects: Sequence[Subject], campaign: Path) -> Iterator[Trial]:
     """Yield a run for each such entry, if the campaign still allows the finding's faults."""
+    trial_numbers = count(-1, -1)
     for number, subject in enumerate(subjects):
         own = [entry.get("finding") for entry in subject.entry.get("accept", ())]
         for entry in (entry for entry in subject.cases[0].accept if entry.finding):
@@ -26,7 +28,7 @@ def repeats_of_accepted(subjects: Sequence[Subject], campaign: Path) -> Iterator
                 saved = _choice_in(read_document(source.parent / str(entry.finding)).data)
                 choice = fit_choice(saved, subject, has_campaign_changed=True)
                 if choice and not subject.why_impossible(choice):
-                    yield Trial("regression", number, choice, str(entry))
+                    yield Trial("regression", number, choice, str(entry), next(trial_numbers))
 
 
 def _choice_in(campaign: dict[str, Any]) -> RunChoice:

@@ -39,7 +39,9 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads import WORKLOADS
 
-_MAY_BE_EVICTED = "Only ballast was lost. If the store evicts data by design, set `explore: {ballast_mib: 0}`."
+_MAY_BE_EVICTED = (
+    "Only ballast was lost. If the store evicts data by design, set `explore: {ballast_mib: 0}` in a campaign."
+)
 _MAY_BE_LATE = "The run was interrupted before the replicas had time to recover, so what seems lost may only be late."
 
 _MAX_SLOW_SHARE = 1 / 3

@@ -37,8 +37,8 @@ def overhead_seconds(state: SearchState, subject: int) -> float:
 
 
 def is_repeat(trial: Trial) -> bool:
-    """Return whether a run shows a finding again that counts already."""
-    return trial.examines_finding or trial.purpose == "regression"
+    """Return whether a run shows a finding again that counts already. An accepted finding has a negative number."""
+    return trial.examines_finding or (trial.purpose == "regression" and trial.number >= 0)
 
 
 @dataclass
