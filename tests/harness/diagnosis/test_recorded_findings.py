@@ -55,6 +55,22 @@ def test_an_early_acknowledgment_is_no_cause_if_the_checker_allows_lag(checker, 
     assert explained(MissedRun(), checker=checker).cause_kind == kind
 
 
+@pytest.mark.parametrize(("sent_at", "senders"), [(1500, "no other replica"), (3000, "n2")])
+def test_a_replica_that_stays_behind_is_said_to_have_received_data_after_the_healing_or_not(sent_at, senders):
+    run = MissedRun()
+    run.fault("partition", 900, 2000, "n3")
+    run.send(sent_at, "n2", "n3", b"beat")
+    *_, read = explained(run, anomaly="replica behind", checker="conditions").facts
+    assert read.endswith(f" Since the last healing at 2.000 s, n3 had received data from {senders}.")
+    assert "healing" not in explained(run).facts[-1]
+
+
+def test_nothing_is_said_about_the_healing_of_a_fault_that_outlasts_the_read():
+    run = MissedRun()
+    run.fault("partition", 900, 6000, "n3")
+    assert "healing" not in explained(run, anomaly="replica behind", checker="conditions").facts[-1]
+
+
 # ---- Values that cannot be followed
 
 

@@ -26,6 +26,7 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.result import Finding, MessageExplanation, is_lasting_damage
+from rashomon.harness.checkers.run.conditions import REPLICA_BEHIND
 from rashomon.harness.clusters.recording import RecordedTraffic
 from rashomon.harness.diagnosis.causes import find_cause
 from rashomon.harness.diagnosis.explanation.missing_update import MissingUpdate, name_replicas
@@ -108,6 +109,24 @@ class RecordingExplainer:
         )
 
     def explain(self, finding: Finding) -> MessageExplanation | None:
+        explanation = self._explain(finding)
+        if explanation and explanation.facts and finding.anomaly == REPLICA_BEHIND:
+            explanation.facts[-1] += self._describe_exchange(finding)
+        return explanation
+
+    def _describe_exchange(self, finding: Finding) -> str:
+        """Say whether the replica that stayed behind has heard from the others since the healing, if that is known."""
+        run = self._run
+        read = self._operation_by_index.get(finding.omission and finding.omission.read)
+        healed_ns = max((fault.healing_or_never for fault in self._faults), default=math.inf)
+        if not (run and read and run.has_traffic and run.complete_from_ns < healed_ns < read.call_ns):
+            return ""
+        if (reader := run.clients.served(read).node) is None:
+            return ""
+        senders = name_replicas(run.senders(reader, int(healed_ns), end_ns(read))) or "no other replica"
+        return f" Since the last healing at {seconds(healed_ns)}, {reader} had received data from {senders}."
+
+    def _explain(self, finding: Finding) -> MessageExplanation | None:
         for tracer in self._values.repeated(finding, self._operation_by_index)[:_MAX_REPEATED]:
             if self._run and (explanation := explain_repeated_write(self._run, tracer)):
                 return self._with_addresses(replace(explanation, values=[tracer]))
