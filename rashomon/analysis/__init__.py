@@ -5,7 +5,7 @@
     stored_setup.py    the description and the version that a run has stored
     secrets.py         hides the secrets, and also what only may be one
     findings.py        chooses the run that shows a finding best, and reads its proof
-    saved_runs.py      finds the run directories
+    kept_runs.py       copies that run into the search's directory, with the configuration files
     availability.py    how long writes and reads failed, and their latency
     isolation.py       the commits and anomalies at each level of an SQL cluster
     sentences.py       the opening paragraphs
@@ -19,7 +19,7 @@ the consistency report. It only chooses among the runs and adds them up, so it c
 proof, a stored file, a count, or a statement of the method that is true for every system.
 
 **Both files are meant to be sent.** Every string passes through `Secrets.hide` when it is rendered, so a new part of the
-page needs no special care. A configuration file is shown only if nothing in it suggests a credential.
+page needs no special care. In a configuration file, any value that suggests a credential is hidden too.
 
 **Only the search knows the set-up.** `rashomon serve` reads no file outside the results. It shows the
 stored page, or else a page without the set-up that says so.

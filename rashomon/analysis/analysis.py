@@ -14,7 +14,6 @@ import yaml
 from rashomon.analysis.availability import ServiceTimes, measure_availability
 from rashomon.analysis.findings import AnalyzedFinding, analyze_findings
 from rashomon.analysis.isolation import LevelRow, table_of_levels
-from rashomon.analysis.saved_runs import find_run
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.stored_setup import read_setup
 from rashomon.analysis.tested_system import TestedSystem, campaign_text, describe_systems
@@ -25,6 +24,7 @@ from rashomon.harness.diagnosis.fault_kinds import POWER_LOSS, in_order
 from rashomon.harness.explore.real.accepted import accepted_damage
 from rashomon.harness.explore.real.consistency import table_of_search
 from rashomon.harness.explore.real.resume import campaign_path
+from rashomon.harness.explore.real.saved_runs import find_run
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import Run, SearchState, verdicts_of
 from rashomon.harness.history.operations import grouped

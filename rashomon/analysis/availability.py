@@ -9,12 +9,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.analysis.saved_runs import find_run
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.run.availability import Availability
 from rashomon.harness.checkers.run.calls import read_calls
 from rashomon.harness.checkers.run.downtime import CallIndex
 from rashomon.harness.diagnosis.fault_kinds import in_order, kind_of_injection
+from rashomon.harness.explore.real.saved_runs import find_run
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.faults import RecordedInjection, find_injections

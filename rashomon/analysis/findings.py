@@ -8,7 +8,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
 
-from rashomon.analysis.saved_runs import find_run
 from rashomon.analysis.stored_setup import StoredSetup
 from rashomon.harness.checkers import guarantees
 from rashomon.harness.checkers.result import ReplicaExit
@@ -18,6 +17,7 @@ from rashomon.harness.diagnosis.explanation.path_cause import FAILED_START
 from rashomon.harness.diagnosis.fault_kinds import CRASH, PAUSE, POWER_LOSS, kind_of_injection
 from rashomon.harness.diagnosis.log_lines import read_log_lines
 from rashomon.harness.explore.real.candidates import smaller_versions
+from rashomon.harness.explore.real.saved_runs import find_run
 from rashomon.harness.explore.real.sightings import rank_of
 from rashomon.harness.explore.real.state import RealFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection

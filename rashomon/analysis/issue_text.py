@@ -63,6 +63,9 @@ def _parts(analysis: Analysis, finding: AnalyzedFinding, command: str) -> Iterat
         yield SectionPart("Set-up", f"`{setup.file_name}`, as stored with the run", stored.description.splitlines())
         if stored.start_lines:
             yield SectionPart("Start lines", "the same `start`, for a shell", stored.start_lines.splitlines())
+    for file in setup.files if finding.index is not None else ():
+        if file.text:
+            yield SectionPart("Configuration", f"`{file.name}`", file.text.splitlines())
     steps = [f"{number}. {step}" for number, step in enumerate(finding.steps, 1)]
     yield SectionPart("Steps", " ".join(finding.crash_points), [step.replace("`", "") for step in steps])
     if finding.expected:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import statistics
 from collections.abc import Sequence
 from contextvars import ContextVar
@@ -15,10 +16,10 @@ from markupsafe import Markup
 
 from rashomon.analysis.analysis import Analysis, finding_labels
 from rashomon.analysis.availability import READS, WRITES, ServiceGap, position_of
-from rashomon.analysis.saved_runs import find_run
 from rashomon.analysis.secrets import Secrets
 from rashomon.analysis.sentences import circumstances, opening_paragraphs, title_of
 from rashomon.harness.campaign.case_names import split_case
+from rashomon.harness.explore.real.saved_runs import find_run
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.history.values import visible
 from rashomon.harness.report.render import environment, policy, sentence, style
@@ -52,7 +53,7 @@ def analysis_page(analysis: Analysis) -> str:
         if name in anchors:
             return f"#{anchors[name]}"
         run = find_run(analysis.directory, name)
-        return f"../{quote(run.name)}/report.html" if run else None
+        return f"{quote(os.path.relpath(run, analysis.directory))}/report.html" if run else None
 
     values = {
         "policy": Markup(policy(analysis_script())),
@@ -65,7 +66,6 @@ def analysis_page(analysis: Analysis) -> str:
         "link_of": link_of,
         "listed_runs": analysis.state.numbered_runs()[:_MAX_LISTED_RUNS],
         "operations": (WRITES, READS),
-        "run_exists": lambda folder: find_run(analysis.directory, folder),
         "finding_labels": lambda run: finding_labels(run, analysis.state),
     }
     proofs = len(analysis.findings)

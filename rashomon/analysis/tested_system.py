@@ -2,8 +2,8 @@
 
 This module also decides which of the files that a description names an analysis shows.
 
-A file is shown only if it is a small configuration of the project in which nothing suggests a credential. Formats differ too
-much to remove a credential reliably, so any other file is only named.
+A file is shown only if it is a small configuration of the project. Its unusual words are hidden, and so is the value of a
+setting that suggests a credential. In a file that a run may not store, such as JSON, any of these withholds the whole file.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from string import punctuation
 from typing import Any, NamedTuple
 
 import yaml
@@ -28,6 +29,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.files import is_code
+from rashomon.harness.runs.directories import may_be_shared
 from rashomon.harness.runs.product_version import VERSION_NUMBER
 from rashomon.harness.systems.compose.format import as_mapping
 from rashomon.harness.systems.compose.system import ComposeSystem
@@ -37,6 +39,7 @@ from rashomon.harness.text import join_names
 from rashomon.secrets.names import RANDOM_WORD
 from rashomon.secrets.redact import learn_secrets, redact_known
 from rashomon.secrets.set_up import CONFIGURATION, existing_files, learn_data, learn_description
+from rashomon.secrets.text import HIDDEN
 
 _MAX_SHOWN_BYTES = 16 * 1024
 _MIN_UNMARKED_LENGTH = 8
@@ -53,6 +56,9 @@ _WORD = re.compile(r"""[^\s"'=:,;{}\[\]()<>]+""")
 _ORDINARY_PART = re.compile(r"[A-Za-z]*\d{0,5}|\d+[A-Za-z]{0,3}|\*")
 _SEPARATORS = re.compile(r"[._/$-]")
 _NUMBERED_WORD = re.compile(r"[A-Za-z]{5,}\d+")
+_SETTING = re.compile(r"^(?![\s\[-]*[A-Za-z_.-]+[\]:{ ]*$)([\s-]*(?:[A-Za-z_.-]+[\s=:]+)?).*")
+"""Matches a line that is more than a name or a heading. Its group is the name of the setting, if it begins with one."""
+_MAY_HOLD_CREDENTIAL = "it may contain a credential"
 _YAML_SYNTAX = re.compile(
     r"""^[ -]*["']?\w+(?:: +|=)["']?\$\{\w+\}["']?$|^ +user:(?= \w+$)|(?<=[:-] )[&*](?=[\w-]+$)|(?<!\S)[!|&]+(?!\S)""",
     re.MULTILINE,
@@ -67,6 +73,8 @@ class NamedFile(NamedTuple):
     text: str = ""
     """The content without comments. Empty if it is withheld."""
     why_withheld: str = ""
+    shareable: Path | None = None
+    """The file itself, if the results may hold a copy without its secrets."""
 
 
 def read_named_files(
@@ -77,33 +85,47 @@ def read_named_files(
     files = []
     for path, content in learn_description(description, here, [*others, ENV_FILE]).items():
         name = os.path.relpath(path, here) if path.is_relative_to(here) else str(path)
+        is_in_project = path.is_relative_to(here) and path.resolve().is_relative_to(here.resolve())
         if path in env_paths or ENV_FILE in (path.name[: len(ENV_FILE)], path.suffix):
             with suppress(ClusterError):
                 secrets.suspect(read_env_file(path).values())
             files.append(NamedFile(name, why_withheld="its variables may be secret"))
         elif not is_code(path):
             secrets.suspect(word for word in _unmarked_secrets(name, content) if word not in str(description))
-            is_in_project = path.resolve().is_relative_to(here.resolve())
-            files.append(_shown_or_withheld(name, content, str(description), is_in_project))
+            if is_in_project:
+                files.append(_shown_or_withheld(name, path, content, str(description)))
+            else:
+                files.append(NamedFile(name, why_withheld="it is outside the project"))
         elif path.is_relative_to(here):
-            files.append(NamedFile(name, why_withheld="a program"))
+            is_shareable = is_in_project and name in str(description) and may_be_shared(path)
+            files.append(NamedFile(name, "", "a program", path if is_shareable else None))
     return files
 
 
-def _shown_or_withheld(name: str, content: str, description: str, is_in_project: bool) -> NamedFile:
+def _shown_or_withheld(name: str, path: Path, content: str, description: str) -> NamedFile:
     settings = "\n".join(line.rstrip() for line in _COMMENT.sub("", content).splitlines() if line.strip())
-    if not is_in_project:
-        return NamedFile(name, why_withheld="it is outside the project")
-    if not (settings and CONFIGURATION.fullmatch(Path(name).suffix)):
-        return NamedFile(name, why_withheld="it is not known to be a configuration")
+    if _HINT_IN_NAME.search(name):
+        return NamedFile(name, why_withheld=_MAY_HOLD_CREDENTIAL)
+    shareable = path if may_be_shared(path) else None
+    if not (settings and CONFIGURATION.fullmatch(path.suffix)):
+        return NamedFile(name, "", "it is not known to be a configuration", shareable)
     if len(settings) > _MAX_SHOWN_BYTES:
-        return NamedFile(name, why_withheld="it is too long")
-    values = _without_syntax(name, settings)
-    numbered = (word for word in _NUMBERED_WORD.findall(values) if word not in description)
-    has_hint = _HINT_IN_NAME.search(name) or _HINT.search(values) or redact_known(settings) != settings
-    if has_hint or any(map(_is_unusual, _WORD.findall(values))) or any(numbered):
-        return NamedFile(name, why_withheld="it may contain a credential")
-    return NamedFile(name, settings)
+        return NamedFile(name, "", "it is too long", shareable)
+    shown = "\n".join(_shown_line(name, line, description) for line in redact_known(settings).splitlines())
+    if shareable or shown == settings:
+        return NamedFile(name, shown, shareable=path)
+    return NamedFile(name, why_withheld=_MAY_HOLD_CREDENTIAL)
+
+
+def _shown_line(name: str, line: str, description: str) -> str:
+    values = _without_syntax(name, line)
+    if _HINT.search(values) and HIDDEN not in line:
+        return _SETTING.sub(rf"\1{HIDDEN}", line)
+    numbered = [word for word in _NUMBERED_WORD.findall(values) if word not in description]
+    unusual = [word for word in _WORD.findall(values) if _is_unusual(word) and word.strip(punctuation)]
+    for word in (*numbered, *unusual):
+        line = re.sub(rf"[^\s=]*{re.escape(word)}\S*", HIDDEN, line)
+    return line
 
 
 def _without_syntax(name: str, settings: str) -> str:
@@ -153,8 +175,8 @@ class TestedSystem:
 
     @property
     def withheld_files(self) -> list[str]:
-        """The files that the page does not show. A hidden directory, such as `.venv/`, stands for all its files."""
-        names = (re.sub(r"^(\.\w[^/]*/).*", r"\1", file.name) for file in self.files if not file.text)
+        """The files of which the search keeps no copy. A hidden directory, such as `.venv/`, stands for all its files."""
+        names = (re.sub(r"^(\.\w[^/]*/).*", r"\1", file.name) for file in self.files if not file.shareable)
         return list(dict.fromkeys(names))
 
 

@@ -55,6 +55,12 @@ class MissingAbility(RunFailed):
     """
 
 
+class SearchUnavailable(RashomonError):
+    """Raised if a saved search is in use or unreadable. A new search would pass without its findings."""
+
+    exit_code = EXIT_UNKNOWN
+
+
 class UnexpectedVerdict(AssertionError):
     """Raised by `assert_valid` and `assert_as_expected`. The message shows the finding with its proof, or says why the
     verdict is `unknown`.

@@ -52,7 +52,7 @@ def test_the_page_names_the_product_its_findings_and_its_set_up(staged):
     assert 'File "store.py", line 9, in load' in text
     assert "--admin-password ***" in text and "PUT /{key}" in text
     assert "fsync never" in text and "Ann" not in text
-    assert "Not shown (it may contain a credential): store.conf." in text
+    assert "port 8001 masterauth ***" in text and "Not shown (its variables may be secret): .env." in text
     assert not [secret for secret in SECRETS if secret in text]
 
 
@@ -193,6 +193,8 @@ def test_the_markdown_has_what_an_issue_needs(staged):
     assert re.findall(r"\*\*([\w-]+):\*\*", markdown) == [
         "Version",
         "Set-up",
+        "Configuration",
+        "Configuration",
         "Steps",
         "Expected",
         "Observed",

@@ -77,5 +77,5 @@ def test_the_files_on_the_page_load_again(tmp_path, monkeypatch):
 )
 def test_a_password_in_the_compose_file_is_hidden(tmp_path, value):
     setup, secrets = describe(tmp_path, COMPOSE.replace("${APP_PASSWORD}", value))
-    assert "compose.yaml" in setup.withheld_files
+    assert "swordfish" not in "".join(file.text for file in setup.files)
     assert secrets.hide("read swordfish") == "read ***"

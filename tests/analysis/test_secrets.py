@@ -53,12 +53,13 @@ def test_a_start_line_works_without_the_name_of_the_home_directory(monkeypatch):
         ("a.py", "PASSWORD = '{}'"),
     ],
 )
-def test_a_file_with_a_secret_is_only_named(tmp_path, name, content):
+def test_a_file_is_shown_without_its_secret_or_only_named(tmp_path, name, content):
     (tmp_path / name).write_text(content.format(SECRET))
     (tmp_path / "main.conf").write_text(f"include {name}")
     secrets = Secrets()
     *_, file = read_named_files("server --config=$HERE/main.conf", tmp_path, "", [], secrets)
-    assert (file.name, file.text) == (name, "")
+    assert file.name == name and SECRET not in file.text
+    assert bool(file.text) == bool(file.shareable) == name.endswith((".conf", ".ini", ".yaml", ".hcl", ".toml"))
     assert secrets.hide(f"read {SECRET}") == "read ***"
 
 
@@ -70,11 +71,14 @@ def test_a_file_with_a_secret_is_only_named(tmp_path, name, content):
             "appendfsync always\nreplicaof 127.0.0.1 6379",
         ),
         ('storage "raft" {\n  path = "data/1"\n}', 'storage "raft" {\n  path = "data/1"\n}'),
-        ("mystery hunter22", ""),
-        ("mystery c0rrect!horse", ""),
+        ("mystery hunter22", "mystery ***"),
+        ("mystery c0rrect!ho:rse", "mystery ***"),
+        ("port 1\n  login ann sesame", "port 1\n  login ***"),
+        ("[auth]\nretry = 1 +", "[auth]\nretry = 1 +"),
+        ("port 1\nring 7f3a9c0e5b1d4a6f8e2c", ""),
     ],
 )
-def test_a_configuration_is_shown_only_if_all_its_words_are_ordinary(tmp_path, content, shown):
+def test_a_configuration_is_shown_with_only_its_ordinary_words(tmp_path, content, shown):
     (tmp_path / "a.conf").write_text(content)
     (file,) = read_named_files("server a.conf", tmp_path, "", [], Secrets())
     assert file.text == shown

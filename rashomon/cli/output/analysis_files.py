@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from rashomon.cli.output.echo import warn
 from rashomon.cli.output.real_findings import repeat_command
+from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.files import write_atomically
 from rashomon.harness.report.job_summary import JobSummary
@@ -25,16 +26,21 @@ class WrittenAnalysis(NamedTuple):
 def write_analysis(
     search: Search, directory: Path, campaign: Path, summary: JobSummary, remarks: Sequence[str], untried: Sequence[str]
 ) -> WrittenAnalysis:
-    """Write `report.html`, and return it with the content of `summary.md`. A failure causes only a warning."""
+    """Write `report.html`, keep the findings' runs, and return the content of `summary.md`. A failure causes only a warning."""
     # These imports are slow, and only the end of a search needs them.
     from rashomon.analysis.analysis import analyze_search
     from rashomon.analysis.isolation import level_sentences
     from rashomon.analysis.issue_text import issue_text
+    from rashomon.analysis.kept_runs import keep_runs
     from rashomon.analysis.page import ANALYSIS_FILE, analysis_page
 
     path = directory / ANALYSIS_FILE
     try:
         analysis = analyze_search(search, directory, remarks, untried)
+        try:
+            keep_runs(analysis)
+        except (OSError, BadInput) as error:
+            warn(f"cannot copy the runs of the findings into {directory} ({error})")
         commands = {index: repeat_command(search, index, directory, campaign) for index in search.state.worst_first()}
         summary = issue_text(analysis, summary, commands)
         levels = [

@@ -37,12 +37,12 @@ def write_search_file(path: Path, text: str) -> Path:
 
 
 def read_searches(
-    campaign: Path, name: str, parse: Callable[[bytes], _State]
+    campaign: Path, name: str, parse: Callable[[bytes], _State], is_own: Callable[[_State], bool] = bool
 ) -> tuple[list[tuple[Path, _State]], list[str]]:
     """Read the state files called `name` in a campaign's results directory.
 
     Returns the directory and state of each readable search, newest first, and a sentence about each unreadable search
-    that is newer than all of them.
+    that is newer than all those for which `is_own` is true.
     """
     searches: list[tuple[Path, _State]] = []
     problems = []
@@ -52,7 +52,7 @@ def read_searches(
                 raise OSError(0, "it is not a regular file")
             searches.append((path.parent, parse(path.read_bytes())))
         except (OSError, ValueError) as error:
-            if not searches:
+            if not any(is_own(state) for _, state in searches):
                 problems.append(f"cannot resume from {path}: {_describe_unreadable(error)}")
     return searches, problems
 

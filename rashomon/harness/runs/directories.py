@@ -64,7 +64,7 @@ def save_system(spec: RunSpec, directory: Path) -> None:
     copied = files_of_system(description)
     hashes = []
     for file in filter(Path.is_file, referenced_files(description)):
-        if file.parent == description.parent and file.resolve() not in recordings and _may_be_shared(file):
+        if file.parent == description.parent and file.resolve() not in recordings and may_be_shared(file):
             copied.append(file)
         elif file not in copied:
             hashes.append(_hash_line(file, os.path.relpath(file, description.parent)))
@@ -74,7 +74,7 @@ def save_system(spec: RunSpec, directory: Path) -> None:
         (directory / HASHES).write_text("".join(hashes), "utf-8", "surrogateescape")
 
 
-def _may_be_shared(file: Path) -> bool:
+def may_be_shared(file: Path) -> bool:
     """Return whether a file is small, is source code or configuration, and has nothing left that may be a key."""
     if file.stat().st_size > _MAX_COPIED_FILE_BYTES or file.suffix in _MAY_BE_DATA:
         return False

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 
@@ -10,6 +11,7 @@ import pytest
 
 from rashomon.analysis.analysis import analyze_saved_search
 from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.errors import SearchUnavailable
 from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.folding import RECENT_RUNS
 from rashomon.harness.explore.real.resume import STATE, find_resumption, new_state
@@ -114,21 +116,23 @@ def test_a_finding_still_counts_after_a_change(tmp_path):
         {"replicas": {"n1": "foreign"}, "simulation": {"cpus": "foreign"}},
     ],
 )
-def test_a_saved_campaign_cannot_name_code(tmp_path, monkeypatch, change):
+@pytest.mark.parametrize("fields", [{}, {"fingerprint": "of another campaign"}])
+def test_a_saved_campaign_cannot_name_code(tmp_path, monkeypatch, change, fields):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     Path("foreign.py").write_text("open('imported', 'w').close()")
-    path, resumption = resume(tmp_path, finding({**ENTRY, **change}))
-    read_exploration(path, "")
-    runs = [*resumption.regressions, *(found.best for found in resumption.state.findings)]
-    assert "foreign" not in str([subject_of().campaign(run.choice) for run in runs])
+    with suppress(SearchUnavailable):
+        _, resumption = resume(tmp_path, finding({**ENTRY, **change}), **fields)
+        runs = [*resumption.regressions, *(found.best for found in resumption.state.findings)]
+        assert "foreign" not in str([subject_of().campaign(run.choice) for run in runs])
+    read_exploration(next(tmp_path.rglob(STATE)), "")
     assert not Path("imported").exists()
 
 
 @pytest.mark.parametrize("damaged", [None, {}, finding([]), finding({**ENTRY, "clients": None}), finding(points=[1])])
 def test_a_damaged_search_is_reported(tmp_path, damaged):
-    path, resumption = resume(tmp_path, damaged)
-    assert resumption.notes == [f"cannot resume from {path}: the file is damaged"]
+    with pytest.raises(SearchUnavailable, match=f"cannot resume from .*{STATE}: the file is damaged"):
+        resume(tmp_path, damaged)
 
 
 def test_each_run_of_format_3_counts_once(tmp_path):
@@ -142,8 +146,8 @@ def test_each_run_of_format_3_counts_once(tmp_path):
 
 
 def test_a_later_format_is_reported(tmp_path):
-    _, resumption = resume(tmp_path, format=5)
-    assert "a format that this version cannot read" in resumption.notes[0]
+    with pytest.raises(SearchUnavailable, match="a format that this version cannot read"):
+        resume(tmp_path, format=5)
 
 
 @pytest.mark.parametrize(("line", "count"), [("ready", 2), ("GET /kv/rashomon-probe", 0)])

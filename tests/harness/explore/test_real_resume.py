@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import shutil
 from dataclasses import asdict, replace
 from pathlib import Path
 from xml.etree import ElementTree
@@ -208,13 +209,34 @@ def test_a_search_with_the_old_fingerprint_resumes(explore):
     assert "resuming after 2 runs" in explore(VALID)[2]
 
 
-def test_a_search_that_is_in_use_is_left_alone(explore):
-    directory = Path(explore(VALID)[1]["directory"])
+@pytest.mark.parametrize("script", ["sleep 60", "sleep 600"], ids=["same system", "changed system"])
+def test_a_search_that_is_in_use_is_left_alone_and_keeps_its_finding(explore, script):
+    directory = Path(explore(LOST)[1]["directory"])
     before = (directory / "explore-real.json").read_bytes()
+    Path("serve.sh").write_text(script)
     with locked(directory):
-        _, document, output = explore(VALID)
-    assert "another exploration is using it" in output and document["directory"] != str(directory)
+        trials, document, _ = explore(VALID)
+    assert (trials, document["exit_code"]) == ([], 2) and "another exploration is using" in document["error"]
     assert (directory / "explore-real.json").read_bytes() == before
+    assert explore(VALID)[1]["exit_code"] == 1
+
+
+@pytest.mark.parametrize("change", [{"runs": None}, {"format": 99}])
+def test_an_unreadable_search_fails_each_night_until_it_is_deleted(explore, change):
+    directory = explore(LOST)[1]["directory"]
+    edit_state(lambda state: state.update(change))
+    for _ in range(2):
+        trials, document, _ = explore(VALID)
+        assert (trials, document["exit_code"]) == ([], 2) and directory in document["error"]
+    shutil.rmtree(directory)
+    assert explore(VALID)[1]["exit_code"] == 0
+
+
+def test_a_search_with_a_foreign_run_hands_its_findings_on(explore):
+    explore(LOST)
+    edit_state(lambda state: state["runs"][0].update(subject=7))
+    trials, document, _ = explore(VALID)
+    assert (trials[0].purpose, document["exit_code"]) == ("recheck", 1)
 
 
 @pytest.mark.parametrize(
@@ -235,7 +257,7 @@ def test_a_state_from_someone_else_runs_only_the_own_campaign(explore, change):
     explore(LOST)
     edit_state(lambda state: state["findings"][0]["best"]["choice"].update(change))
     trials, document, _ = explore(VALID)
-    assert trials and document["error"] is None and not Path("imported").exists()
+    assert document["exit_code"] == (1 if trials else 2) and not Path("imported").exists()
     assert all(
         (trial.choice.system, trial.choice.system_options, trial.choice.replicas) == ("mine", {}, 3) for trial in trials
     )

@@ -16,7 +16,7 @@ from rashomon.cli.explore import explore_command
 from rashomon.faults.services import ServiceMap
 from rashomon.harness.campaign.load import load_campaign, names_external_system
 from rashomon.harness.engine.watched_triggers import contains
-from rashomon.harness.errors import BadInput
+from rashomon.harness.errors import BadInput, SearchUnavailable
 from rashomon.harness.explore.real import point_search
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.playbook import PATTERNS
@@ -352,7 +352,8 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     assert find_resumption(subjects_of(path), tmp_path / "results").directory is None
     (tmp_path / "serve.sh").write_text("sleep 60")
     (directory / "explore-real.json").write_text("{")
-    assert find_resumption(subjects_of(path), tmp_path / "results").directory is None
+    with pytest.raises(SearchUnavailable):
+        find_resumption(subjects_of(path), tmp_path / "results")
 
 
 def test_all_smaller_versions_are_campaigns(tmp_path):

@@ -5,6 +5,7 @@ A `regression` repeats a run that failed in an earlier invocation, with the same
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
@@ -81,8 +82,9 @@ class Repeats:
             return
         self.regressions = [other for other in self.regressions if other.number != trial.number]
         for known in self.findings_of(trial):
-            if sighting := sighting_in(known, trial, outcome):
-                use_as_example(known, outcome, sighting)  # the earlier directory may be gone
+            # A finding keeps its words, unless an earlier version has not kept its run.
+            if not os.path.isdir(known.folder) and (sighting := sighting_in(known, trial, outcome)):  # noqa: PTH112
+                use_as_example(known, outcome, sighting)
 
     def note_suspects(self, trial: Trial, outcome: RunOutcome) -> None:
         """Begin the isolation of the findings that this run has discovered at crash points, or in one of its stages."""

@@ -2,6 +2,7 @@
 
 results/<campaign>/<time>-explore/explore-real.json     the `SearchState`, from which the next invocation resumes
 results/<campaign>/<time>-explore/finding-1.yaml        a campaign that reproduces the first finding
+results/<campaign>/<time>-explore/runs/                 copies of the runs that show the findings
 
 This module also fits the runs of a saved search to the campaign as it is today.
 
@@ -28,6 +29,7 @@ from rashomon.harness.campaign.defaults import SINGLE_WRITE
 from rashomon.harness.campaign.load import SEARCH_STATE
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.database_url import parse_url
+from rashomon.harness.errors import SearchUnavailable
 from rashomon.harness.explore.real.accepted import accept_advice, is_accepted, symptoms_of
 from rashomon.harness.explore.real.choice import (
     BALLAST_MIB,
@@ -52,6 +54,7 @@ from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, MILD_LATENCY, OPTIONAL_PATTERNS, PROMOTIONS
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
 from rashomon.harness.explore.real.programs import digest_programs
+from rashomon.harness.explore.real.saved_runs import find_run
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.sightings import DamageSighting
 from rashomon.harness.explore.real.state import EarlierFinding, RealFinding, Run, SearchState, Version
@@ -67,6 +70,7 @@ from rashomon.harness.explore.saved_searches import (
     read_searches,
     write_search_file,
 )
+from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.files import is_locked
 from rashomon.harness.history.flow_trials import FLOWS
 from rashomon.harness.history.functions import DELETE
@@ -79,6 +83,10 @@ MAX_REGRESSIONS = 5
 _BUILT_IN = "built-in"
 """Replaces the digest of a built-in system's file, which may change with Rashomon's version without ending a search."""
 STATE = SEARCH_STATE
+_UNREADABLE_ADVICE = (
+    "A new search would drop the findings of that search. Restore the file, or use the version of Rashomon that wrote it. "
+    "To start again, save the finding-*.yaml files next to it, and delete its directory."
+)
 
 _ADDED_OPTIONS = {DELETE: 1, SINGLE_WRITE: 1}
 _CHOSEN_OPTIONS = {**_ADDED_OPTIONS, "mixed_keys": True, "cas": 0, **FORMER_WORKLOAD_OPTIONS}
@@ -196,23 +204,33 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
     """Return the latest search of these subjects, or else a new search, together with the runs that failed before.
 
     `is_selection` is true if the subjects are only some of the campaign's. The findings of others then do not count.
+    Raises `SearchUnavailable` if the search to continue is in use or unreadable, or if its findings cannot be repeated.
     """
     first = subjects[0].cases[0]
     fresh = start_search(subjects, first.seed, results).state
     read = partial(read_state, subjects=subjects, fingerprint=fresh.fingerprint)
-    searches, notes = read_searches(campaign_directory(results, first.campaign), STATE, read)
+
+    def has_same_cases(saved: SearchState) -> bool:
+        return saved.digests.get(SETTINGS) == fresh.digests[SETTINGS]
+
+    searches, notes = read_searches(campaign_directory(results, first.campaign), STATE, read, has_same_cases)
+    if notes:
+        raise SearchUnavailable(f"{notes[0]}. {_UNREADABLE_ADVICE}")
     for _, earlier in searches:
         _disregard_other_files(earlier, fresh)
     resumption = Resumption(fresh, notes=notes)
     changed_programs = partial(_changed_programs, current=fresh, subjects=subjects, results=results)
     same_files = (search for search in searches if search[1].fingerprint == fresh.fingerprint)
     matching = next((search for search in same_files if not changed_programs(search[1])), None)
+    if matching:
+        _require_unused(matching[0])
     if searches:
         directory, saved = matching or searches[0]
         if not matching:
             reason = _describe_mismatch(saved, fresh, changed_programs(saved))
-            same_cases = [search for search in searches if search[1].digests.get(SETTINGS) == fresh.digests[SETTINGS]]
+            same_cases = [search for search in searches if has_same_cases(search[1])]
             for place, previous in (same_cases or ([] if is_selection else searches))[:1]:
+                _require_unused(place)
                 fresh.earlier_findings = _carry_over(previous, fresh, subjects, place)
                 fresh.runs = list(_unsettled_runs(previous, subjects, has_campaign_changed=not same_cases))
             for _, previous in same_cases[:1]:  # a system that changes every day still gets new runs
@@ -220,10 +238,12 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
                 fresh.earlier_runs_by_shape = dict(
                     Counter(previous.earlier_runs_by_shape) + Counter(previous.runs_by_shape)
                 )
-        elif is_locked(directory):
-            reason = "another exploration is using it"
         elif (state := _rebuild_state(saved, subjects, directory)) is None:
             reason = "it lists runs that this campaign cannot have produced"
+            fresh.earlier_findings = _carry_over(saved, fresh, subjects, directory)
+            counting = len(saved.distinct_findings()) + sum(earlier.is_pending for earlier in saved.earlier_findings)
+            if len(fresh.earlier_findings) < counting:
+                raise SearchUnavailable(f"cannot resume from {directory / STATE}: {reason}. {_UNREADABLE_ADVICE}")
         else:
             state.fingerprint, state.digests = fresh.fingerprint, fresh.digests
             state.programs = fresh.programs
@@ -235,6 +255,14 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
     if resumption.directory and not resumption.regressions and Search.is_finished(subjects, resumption.state):
         return Resumption(fresh, notes=[*notes, f"the search in {resumption.directory} is finished"])
     return resumption
+
+
+def _require_unused(directory: Path) -> None:
+    if is_locked(directory):
+        raise SearchUnavailable(
+            f"another exploration is using {directory}, and a second search would miss its findings: wait until it has "
+            "ended, or choose another directory with --results"
+        )
 
 
 def _disregard_other_files(saved: SearchState, current: SearchState) -> None:
@@ -286,7 +314,7 @@ def _carry_over(
             copy = finding.model_copy(deep=True)
             copy.subject, copy.best.choice = rebuilt
             copy.reduction.smaller = None
-            copy.folder = str(directory.parent / Path(finding.folder).name)
+            copy.folder = _locate(finding.folder, directory)
             add_takeovers(copy, subjects[copy.subject].case(copy.best.choice))
             known_points = earlier.known_points if finding.points else []
             numbers = [other.number for other in carried]  # they may come from several searches
@@ -333,7 +361,7 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
         return None
     for items in (state.runs, findings, state.sightings):
         for item in items:
-            item.folder = str(directory.parent / Path(item.folder).name)
+            item.folder = _locate(item.folder, directory)
     for executed in state.runs:
         subject = subjects[executed.subject]
         repeat = executed.due_repeat and fit_choice(executed.due_repeat, subject)
@@ -353,6 +381,11 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
             return None
         run.choice = choice
     return state
+
+
+def _locate(folder: str, directory: Path) -> str:
+    """Return the path in this checkout of a run that the search in `directory` names, or of its copy."""
+    return str(find_run(directory, folder) or directory.parent / Path(folder).name)
 
 
 def _add_regressions(resumption: Resumption, searches: Sequence[SearchState], subjects: Sequence[Subject]) -> None:
@@ -534,6 +567,8 @@ def _fault(item: FaultItem, subject: Subject, must_be_allowed: bool) -> FaultIte
         schedule = {key: value for key, value in item.items() if key in _SCHEDULE_KEYS}
         return {"mix": [_fault(choice, subject, must_be_allowed) for choice in item["mix"]], **schedule}
     name, options = split_named(item)
+    if name not in FAULTS and not subject.declared_options(name):  # looking up its traits would import its code
+        raise ValueError("the campaign does not name this fault")
     is_declared = any(PARTIAL_WRITES in stated for stated in subject.declared_options(name))
     if PARTIAL_WRITES in options and not (is_declared or subject.explore.partial_writes):
         raise ValueError("the campaign does not allow partly written files")
