@@ -209,7 +209,9 @@ def test_a_stored_run_keeps_its_verdict_without_the_file(tmp_path, monkeypatch, 
     with Path("plan.yaml").open("a") as file:
         file.write("accept: [{finding: bug.yaml, reason: Ticket 17.}]\n")
     expected = 0 if cause == "its own" else 1
-    assert run()[0] == expected
+    code, results = run()
+    assert code == expected
+    assert results["reason"].startswith("apart from the accepted findings") == (expected == 0)
     Path("bug.yaml").unlink()
     assert CliRunner().invoke(main, ["check", "results/latest"]).exit_code == expected
     assert CliRunner().invoke(main, ["replay", "results/latest"]).exit_code == expected

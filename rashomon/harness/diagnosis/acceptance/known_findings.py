@@ -73,6 +73,9 @@ class KnownFindings(RunAcceptance):
     def sift(self, results: Sequence[CheckResult]) -> list[CheckResult]:
         return [self._settled.get(result.checker, result) for result in super().sift(results)]
 
+    def _has_removed_operations(self) -> bool:
+        return bool(self._omitted_keys) or super()._has_removed_operations()
+
     def _keys_to_omit(
         self, results: Sequence[CheckResult], remaining: Sequence[CheckResult], options: CheckOptions
     ) -> set[str | None]:

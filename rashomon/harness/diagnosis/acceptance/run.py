@@ -109,11 +109,14 @@ class RunAcceptance:
             self._sifted(result) if result.verdict == "violation" else self._qualified(result) for result in explained
         ]
 
+    def _has_removed_operations(self) -> bool:
+        return bool(self._accepted_misses and self._accepted_misses.matches)
+
     def _qualified(self, result: CheckResult) -> CheckResult:
         """Say so if a checker has passed a history from which accepted operations were removed."""
         names = checker_names(self._spec)
         is_about_run = result.checker in set(names).difference(checkers_of_values(names))
-        if result.verdict != "valid" or is_about_run or not (self._accepted_misses and self._accepted_misses.matches):
+        if result.verdict != "valid" or is_about_run or not self._has_removed_operations():
             return result
         return replace(result, sentence=f"apart from the accepted findings, {result.sentence}")
 
