@@ -48,6 +48,9 @@ class Operator(Protocol):
     def unfenced_outsiders(self) -> list[str]:
         """The replicas that run, but have not rejoined since an earlier promotion."""
 
+    def last_primary(self) -> list[str]:
+        """Return the replica that was the last to take over the clients' writes, or nothing if that is unknown."""
+
     def can_promote(self, replica: str) -> bool: ...
 
     def progress(self, replicas: Sequence[str]) -> dict[str, int] | None:
@@ -189,9 +192,12 @@ def _leaders(context: FaultContext, replicas: Sequence[str]) -> list[str]:
 
 
 def _find_primary(context: FaultContext) -> str:
-    """Return the leader, or else the only replica that another fault has stopped."""
-    replicas = _operator(context).data_replicas
+    """Return the leader, or else the only replica that another fault has stopped, or else the last one that took writes."""
+    operator = _operator(context)
+    replicas = operator.data_replicas
     found = _leaders(context, replicas) or [replica for replica in replicas if context.cluster.state(replica) != "up"]
+    # A primary that is cut off from its synchronous standbys refuses writes.
+    found = found or [replica for replica in operator.last_primary() if replica in replicas]
     if len(found) != 1:
         raise ClusterError("no single replica was the primary, by its `leader_role` or by the writes that it took")
     return found[0]

@@ -40,6 +40,9 @@ class OperatedCluster(FakeCluster):
     def status(self, replica: str) -> dict[str, Any] | None:
         return {"role": "leader" if replica == self.primary else "follower"}
 
+    def last_primary(self) -> list[str]:
+        return ["n1"]
+
     def can_promote(self, replica: str) -> bool:
         return replica in self._promotable
 
@@ -126,6 +129,13 @@ def test_a_primary_that_is_left_running_keeps_its_clients_until_the_healing() ->
     fault.heal(context, injection)
     fault.heal(context, injection)
     assert cluster.retired == ["n1"]
+
+
+def test_a_primary_that_has_stepped_down_is_replaced() -> None:
+    cluster = OperatedCluster([9, 5, 7])
+    cluster.primary = ""
+    assert promote(cluster).effective
+    assert cluster.steps[0] == "promote n3 while n1 is down"
 
 
 def test_a_single_standby_needs_no_reads() -> None:

@@ -33,6 +33,8 @@ class Promotions:
         """Set by a run. The result reads the keys that had been changed last when it was created."""
         self.received_writes: Callable[[Sequence[str]], Mapping[str, int]] = lambda standbys: {}
         """Set by a run that records its traffic."""
+        self.last_primary: Callable[[], list[str]] = list
+        """Set by a run that observes the roles."""
         self.blocks_clients = False
         self._replicas = replicas
         self._operate = operate

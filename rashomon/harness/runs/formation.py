@@ -88,6 +88,8 @@ class Formation:
         for replica, read in self._probe.last_read_by_replica.items():
             phases.clients.activity.record_before_run(replica, read)
         self._cluster.observed_statuses = dict if self._cluster.routers else self.roles.statuses
+        if self._cluster.promotions:
+            self._cluster.promotions.last_primary = self.roles.last_leader
 
     def events(self) -> Iterator[Event]:
         """Yield what the whole run has shown about the roles. In an application, other services have the data."""

@@ -106,6 +106,10 @@ class ObservedRoles:
         """Return the replicas that take writes in a system with a single leader, the newest last."""
         return [replica for replica in self._succession if self.serves(replica, True)] if self.has_single_leader else []
 
+    def last_leader(self) -> list[str]:
+        """Return the replica that has last taken over the writes, even if it refuses them now. Empty if unknown."""
+        return self._succession[-1:] if self.has_single_leader else []
+
     def statuses(self) -> dict[str, dict[str, Any]]:
         """Return what is known about each replica, in the form of a status. An outdated leader has no role."""
         leaders = self.leaders()
