@@ -107,7 +107,7 @@ def run_campaign(
         summary.notes.append(f"{len(runner.not_started)} of {len(cases)} cases were not started.")
     notes = [*runner.notes, *_consistency_advice(cases, runs)[:1], *_describe_acceptance(cases, runs)]
     summary.notes += notes
-    summary.consistency = consistency_of(runs)
+    summary.consistency = consistency_of([] if schedule else runs)  # it would count only one repeat of each case
     fields["consistency"] = consistency_as_json(summary.consistency)
     _print_table(out, runs)
     print_consistency(out, summary.consistency)
