@@ -59,6 +59,7 @@ _NUMBERED_WORD = re.compile(r"[A-Za-z]{5,}\d+")
 _SETTING = re.compile(r"^(?![\s\[-]*[A-Za-z_.-]+[\]:{ ]*$)([\s-]*(?:[A-Za-z_.-]+[\s=:]+)?).*")
 """Matches a line that is more than a name or a heading. Its group is the name of the setting, if it begins with one."""
 _MAY_HOLD_CREDENTIAL = "it may contain a credential"
+_IS_FINDING = "it is an accepted finding"
 _YAML_SYNTAX = re.compile(
     r"""^[ -]*["']?\w+(?:: +|=)["']?\$\{\w+\}["']?$|^ +user:(?= \w+$)|(?<=[:-] )[&*](?=[\w-]+$)|(?<!\S)[!|&]+(?!\S)""",
     re.MULTILINE,
@@ -198,6 +199,8 @@ def _learn_secrets(search: Search, number: int, secrets: Secrets) -> list[NamedF
     loaded = search.state.loaded_files.get(number)
     read = [name for name in loaded.digests if name.startswith("./") and name != f"./{path.name}"] if loaded else []
     files = read_named_files(data, path.parent, system.description.env_file, read, secrets)
+    accepted = {os.path.normpath(entry.finding) for entry in system.description.accept if entry.finding}
+    files = [file._replace(text="", why_withheld=_IS_FINDING) if file.name in accepted else file for file in files]
     return [*files, *(_directories_of_services(system) if isinstance(system, ComposeSystem) else ())]
 
 

@@ -120,3 +120,18 @@ def test_nothing_is_deleted_through_a_link(staged):
     with pytest.raises(BadInput, match="is a link"):
         keep_runs(staged.analyze())
     assert run.with_name("run-1").is_dir()
+
+
+def test_the_copy_has_the_findings_that_its_description_accepts(staged, tmp_path):
+    staged.add_crash()
+    (tmp_path / "findings").mkdir()
+    known = (staged.directory / "finding-1.yaml").read_text().replace("register", "register: {mixed_keys: true}", 1)
+    (tmp_path / "findings/crash.yaml").write_text(known.replace("workloads: ", "workloads:\n  "))
+    with (tmp_path / "store.yaml").open("a") as description:
+        description.write("accept: [{finding: findings/crash.yaml, reason: Ticket 17.}]\n")
+    staged.search = Search(make_subjects([staged.search.subjects[0].entry]), staged.search.state)
+    run = staged.add_stale_read()
+    sections = write(staged.search, staged.directory)
+    assert "`findings/crash.yaml`" not in [part.text for _, parts in sections for part in parts]
+    copy = staged.directory / "runs" / run.name / "system/findings/crash.yaml"
+    assert copy.read_text() == (tmp_path / "findings/crash.yaml").read_text()
