@@ -31,13 +31,14 @@ STORE = "the store"
 MAIN = "main process"
 INSIDE = "inside.py"
 CLIENTS = "clients"
+FORWARDER = "packet forwarder"
 PATTERN_BY_PROGRAM = {
-    MAIN: r"-m rashomon explore",
+    MAIN: r"-m rashomon (explore|run)",
     "worker processes": r"explore\.worker_processes",
     "strace": r"^strace ",
     INSIDE: r'\binside\b.* \{"network"',
     CLIENTS: r"executables/clients\.py",
-    "packet forwarder": r"\b(wire|shared_localhost)\b.* \{",
+    FORWARDER: r"\b(wire|shared_localhost)\b.* \{",
     "call server": r"harness\.call_server",
     "guard": r"clusters\.guard",
 }

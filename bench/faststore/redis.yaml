@@ -1,0 +1,2 @@
+run: exec redis-server --protected-mode no --save ""
+client: redis_client.py:Client
