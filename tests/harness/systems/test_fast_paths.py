@@ -55,6 +55,17 @@ def test_a_response_that_ends_anywhere(kind: type[HTTPResponse], method: str, ha
         assert parse(kind, data, method, has_headers) == parse(HTTPResponse, data, method, has_headers)
 
 
+def test_the_head_and_the_body_of_a_request_are_sent_at_once() -> None:
+    sent: list[bytes] = []
+    response = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+    connection = DeadlineConnection("n1", 80)
+    connection.sock = SimpleNamespace(sendall=sent.append, makefile=lambda _: io.BufferedReader(io.BytesIO(response)))
+    for body in (b"1", b"2"):
+        assert connection.exchange("PUT", "/x", body, {}).status == 200
+    head = b"PUT /x HTTP/1.1\r\nHost: n1\r\nAccept-Encoding: identity\r\nContent-Length: 1\r\n\r\n"
+    assert sent == [head + b"1", head + b"2"]
+
+
 def test_a_request_id_is_a_uuid_of_version_5() -> None:
     for number in range(100):
         request = OperationFormat("", "run").request({"f": "transaction", "value": []}, RequestId("p1", number))

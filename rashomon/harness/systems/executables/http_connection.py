@@ -99,6 +99,7 @@ class DeadlineConnection(HTTPConnection):
         super().__init__(host, port)
         self._tls_name = tls_name
         self._verifies = verifies
+        self._unsent: list[bytes] = []
         if tls_name:
             self.default_port = 443
 
@@ -138,10 +139,16 @@ class DeadlineConnection(HTTPConnection):
                 hint = "; name a private certificate's file in SSL_CERT_FILE, and its host in `addresses` or a `Host` header"
             raise ConnectionError(f"the TLS handshake failed ({error}){hint}") from None
 
+    def send(self, data: Any) -> None:
+        """Collect the head and the body of a request, so that `exchange` sends them in one packet instead of two."""
+        self._unsent.append(data)
+
     def exchange(self, method: str, path: str, body: bytes | None, headers: dict[str, bytes]) -> ServiceResponse:
         """Send a request on the open connection, and return the response with its body decompressed."""
         try:
+            self._unsent.clear()
             self.request(method, path, body, headers)
+            super().send(b"".join(self._unsent))
             with self.getresponse() as response:
                 data = _read_body(response)
                 if response.length:

@@ -10,6 +10,7 @@ import json
 import os
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from functools import lru_cache
 from string import punctuation
 from typing import Any
 from urllib.parse import quote, urlsplit
@@ -59,6 +60,7 @@ def _graphql_syntax(text: str) -> set[int]:
     return positions
 
 
+@lru_cache(maxsize=1024)  # each request fills in the same few templates
 def _words_in(text: str, has_variables: bool = True) -> list[re.Match[str]]:
     words = list((_WORD if has_variables else _IN_BRACES).finditer(text))
     syntax = _graphql_syntax(text) if words else set()
