@@ -13,10 +13,10 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from itertools import chain
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, TypeVar
 
 from rashomon.harness.campaign.checks import check_options, checker_names
-from rashomon.harness.checkers.checker import run_checker
+from rashomon.harness.checkers.checker import Checker, run_checker
 from rashomon.harness.checkers.diagnosis import Diagnosis
 from rashomon.harness.checkers.guarantees import (
     ASSERTIONS_HOLD,
@@ -103,6 +103,7 @@ _RULE_BY_HABIT = {
     SHARED_STATE: rules.NO_CLIENT_STATE,
 }
 _MAX_DETAIL_LENGTH = 300
+_Measuring = TypeVar("_Measuring", Staleness, AtLeastOnce)
 
 
 def has_guarantees(spec: RunSpec) -> bool:
@@ -139,6 +140,8 @@ class GuaranteeEvidence:
         statuses: Iterable[Event] = (),
     ) -> None:
         """`missed_stale_reads` is the result of `has_missed_chance`."""
+        self.checkers: list[Checker] = []
+        """The checkers that have already run. `summarize` uses their measurements."""
         self._spec = spec
         self._history = history
         self._injections = injections
@@ -353,12 +356,20 @@ class GuaranteeEvidence:
         later = [fault for fault in possible if fault.ended_or_never >= last_ns] or possible[-1:]
         return ([fault for fault in later if replica in fault.replicas] or later)[:1]
 
+    def _after_check(self, kind: type[_Measuring]) -> _Measuring:
+        """Return a checker that has checked the history as it was recorded. It runs only if `checkers` has none."""
+        for checker in self.checkers:
+            if type(checker) is kind and checker.history is self._history:
+                return checker
+        checker = kind()
+        run_checker(checker, self._history, check_options(self._spec))
+        self.checkers.append(checker)
+        return checker
+
     def _measured_staleness(self) -> dict[str, GuaranteeTest]:
         """Return the staleness of the worst read under each kind of fault that had a stale read."""
         stale_ms_by_kind: dict[str, float] = {}
-        checker = Staleness()
-        run_checker(checker, self._history, check_options(self._spec))
-        for overwritten_ns, read_ns in checker.stale_periods:
+        for overwritten_ns, read_ns in self._after_check(Staleness).stale_periods:
             for kind in kinds_of_injections(faults_behind(self._injections, overwritten_ns, read_ns)) or [NO_FAULT]:
                 stale_ms_by_kind[kind] = max(stale_ms_by_kind.get(kind, 0.0), (read_ns - overwritten_ns) / 1e6)
         return {
@@ -368,10 +379,8 @@ class GuaranteeEvidence:
 
     def _measured_delivery(self, guarantee: str) -> dict[str, GuaranteeTest]:
         """Return the number of duplicated or reordered elements under each kind of fault that had any."""
-        checker = AtLeastOnce()
-        run_checker(checker, self._history, check_options(self._spec))
         count_by_kind = Counter[str]()
-        for irregularity in checker.irregularities:
+        for irregularity in self._after_check(AtLeastOnce).irregularities:
             if irregularity.guarantee == guarantee:
                 faults = faults_behind(self._injections, irregularity.first_ns, irregularity.last_ns)
                 count_by_kind.update(kinds_of_injections(faults) or [NO_FAULT])

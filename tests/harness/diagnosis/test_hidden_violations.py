@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
+from rashomon.harness.campaign.checks import check_options
+from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.checkers.guarantees import (
     ASSERTIONS_HOLD,
     INVARIANTS_HOLD,
@@ -21,6 +25,7 @@ from rashomon.harness.checkers.run.conditions import (
 )
 from rashomon.harness.checkers.run.liveness import SILENT, observation
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.staleness import Staleness
 from rashomon.harness.diagnosis.guarantees import GuaranteeEvidence, has_guarantees
 from tests.support.specs import spec_of
 from tests.support.staged_runs import DELETES, READS, RECOVERY, WRITES, Run, with_data
@@ -180,6 +185,23 @@ def test_a_measurement_has_the_worst_stale_read():
     run.finish({"a": 4})
     tests = [test for test in run.guarantees().tests if test.guarantee == READS]
     assert [(test.outcome, test.stale_ms) for test in tests] == [("measured", 4500), ("measured", 0)]
+
+
+@pytest.mark.parametrize(("is_same_history", "further_checks"), [(True, 0), (False, 1)])
+def test_staleness_is_measured_once_in_the_recorded_history(monkeypatch, is_same_history, further_checks):
+    run = with_data("staleness")
+    run.send("write", "a", 2)
+    run.wait(2)
+    run.read("a", 1, "n2")
+    run.finish({"a": 2})
+    expected = run.guarantees()
+    evidence = run.evidence()
+    evidence.checkers.append(checker := Staleness())
+    checker.check(run.events if is_same_history else [], check_options(run.spec))
+    monkeypatch.setattr("rashomon.harness.diagnosis.guarantees.run_checker", spy := Mock(wraps=run_checker))
+    assert evidence.summarize(run.checks, True) == evidence.summarize(run.checks, True) == expected
+    assert any(test.stale_ms for test in expected.tests)
+    assert spy.call_count == further_checks
 
 
 @pytest.mark.parametrize(

@@ -72,6 +72,8 @@ class SinglePassChecker(Checker):
         self.findings: list[Finding] = []
         """The violations found so far. Beyond `MAX_FINDINGS`, only the first of each anomaly is added."""
         self.statistics: dict[str, Any] = dict.fromkeys(self.counters, 0)
+        self.history: Sequence[Event] = ()
+        """The history that `check` got last."""
 
     @abstractmethod
     def check_key(self, history: KeyHistory) -> None:
@@ -82,6 +84,7 @@ class SinglePassChecker(Checker):
         """Return one sentence with the most important statistics."""
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        self.history = history
         budget = Budget(options.limits)
         keys = operations = 0
         try:
