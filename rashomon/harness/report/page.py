@@ -35,7 +35,7 @@ from rashomon.harness.report.maelstrom_figures import KeyFigure, maelstrom_figur
 from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
 from rashomon.harness.report.narration.story import Story, read_story, story_of_finding
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
-from rashomon.harness.report.page_data import page_data, script_json, time_axis_data
+from rashomon.harness.report.page_data import page_data, script_json, time_axis_data, whole_run_series
 from rashomon.harness.report.pictures.finding import FindingView, read_findings
 from rashomon.harness.report.pictures.sequence_diagram import Diagram, lay_out
 from rashomon.harness.report.proof_logs import lines_of_proof, with_exceptions_on_one_line
@@ -139,6 +139,9 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         max(len(operations), result.operations.total),
         log.lines,
     )
+    data |= time_axis_data(run)
+    if len(run.events) > 2 * max_operations:
+        data["wholeRun"] = whole_run_series(run.events, data["origin"], data["end"])
     why = plain_text(result.kept.sentence, 2000) if result.kept else ""
     if findings and not why:
         why = findings[0].explanation if run.has_programs else why_lost(findings[0], read_steps(run.path) or ())
@@ -149,7 +152,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         policy=policy(script),
         style=style("base.css", "report.css", "proof.css", "diagram.css", "flows.css"),
         script=script,
-        data=script_json(data | time_axis_data(run)),
+        data=script_json(data),
         run=result,
         status=status_of(result),
         unexpected=describe_unexpected(result),

@@ -12,21 +12,26 @@ which `readModel` in model.js decodes:
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from markupsafe import Markup
 
 from rashomon.harness.diagnosis.fault_timeline import Note, RoleInterval, final_reads_begin
 from rashomon.harness.diagnosis.log_lines import LogLine
+from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
+from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation, pair_leniently
+from rashomon.harness.report.performance import latency_quantiles
 from rashomon.harness.report.pictures.finding import FindingView
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import plain_text
 
 _TEXT_COLUMNS = ("process", "f", "key", "replica", "value", "result", "error")
 """The fields of an operation that are strings. Results share the table of values."""
+
+_MAX_BUCKETS = 1000
 
 _StringTable = dict[str, int]
 """The index of each distinct string, in order of first use."""
@@ -80,6 +85,24 @@ def time_axis_data(run: RunDirectory) -> dict[str, Any]:
         "hasTimes": run.has_times,
         "lines": list(run.checked.lines) if run.checked else [],
     }
+
+
+def whole_run_series(events: Iterable[Event], origin: int, end: int) -> dict[str, Any]:
+    """Return the throughput and latency of a run that has too many operations for the page. All times are microseconds.
+
+    A bucket is a whole number of seconds wide. Its row has its number, the count of each outcome, and the latency quantiles.
+    """
+    width = 10**6 * (1 + (end - origin) // (_MAX_BUCKETS * 10**6))
+    durations_by_bucket: defaultdict[int, dict[str, list[int]]] = defaultdict(lambda: {name: [] for name in OUTCOMES})
+    for invoked, completed in pair_leniently(events):
+        if completed:
+            durations = durations_by_bucket[(_micro(completed["time"]) - origin) // width]
+            durations[completed["type"]].append(_micro(completed["time"] - invoked["time"]))
+    rows = [
+        [bucket, *map(len, durations.values()), *latency_quantiles(durations["ok"])]
+        for bucket, durations in durations_by_bucket.items()
+    ]
+    return {"width": width, "rows": rows}
 
 
 def script_json(data: Any) -> Markup:

@@ -22,9 +22,12 @@ def performance_figures(operations: Iterable[DisplayedOperation], began_ns: int,
             latencies.append((operation.returned - operation.call) / 1e9)
         else:
             others += 1
-    latencies.sort()
     seconds = max(1, ended_ns - began_ns) / 1e9
     figures = {"Successes": f"{len(latencies) / seconds:,.1f}/s", "Failed or unknown": f"{others / seconds:,.1f}/s"}
-    for name, quantile in _QUANTILE_BY_NAME.items():
-        figures[name] = format_seconds(latencies[math.ceil(quantile * len(latencies)) - 1] if latencies else None)
-    return figures
+    return figures | dict(zip(_QUANTILE_BY_NAME, map(format_seconds, latency_quantiles(latencies)), strict=True))
+
+
+def latency_quantiles(latencies: Iterable[float]) -> list[float | None]:
+    """Return the median, the 95th percentile and the maximum. Each is None if there are no latencies."""
+    ordered = sorted(latencies)
+    return [ordered[math.ceil(share * len(ordered)) - 1] if ordered else None for share in _QUANTILE_BY_NAME.values()]

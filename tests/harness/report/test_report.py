@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shutil
+import statistics
 from html.parser import HTMLParser
 from pathlib import Path
 from typing import Any
@@ -219,6 +220,23 @@ def test_more_operations_than_a_page_holds_leaves_a_stretch_around_the_finding(v
     first, last = data["covered"]
     assert first < data["findings"][0]["from"] < last
     assert data["findings"][0]["rows"]
+
+
+@pytest.mark.slow
+def test_throughput_and_latency_cover_the_operations_that_a_page_leaves_out(violation: Path) -> None:
+    run = read_run_directory(violation)
+    series = Page(report_page(run, max_operations=500)[0]).data["wholeRun"]
+    completed = [operation for operation in read_operations(run.events) if operation.returned is not None]
+    assert series["width"] == 10**6
+    assert sum(sum(row[1:4]) for row in series["rows"]) == len(completed) > 500
+    second, ok, _, _, median, _, longest = series["rows"][1]
+    durations = sorted(
+        round((operation.returned - operation.call) / 1000)
+        for operation in completed
+        if operation.outcome == "ok" and operation.returned and operation.returned // 10**9 == second
+    )
+    assert (ok, median, longest) == (len(durations), statistics.median_low(durations), durations[-1])
+    assert "wholeRun" not in read_page(violation).data
 
 
 @pytest.mark.slow

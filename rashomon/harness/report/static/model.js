@@ -53,13 +53,27 @@ function labelOf(model, row, withKey) {
 }
 
 // Returns a function that computes throughput and latency per time bucket. It rounds the bucket width up, and caches its results.
+// If the page lacks some operations of the time from `from` to `to`, the function returns the stored series of the whole run.
 function cachedSeries(model) {
   const cache = new Map();
-  return (minWidth) => {
+  const stored = model.wholeRun && readSeries(model.wholeRun, model.end);
+  return (minWidth, from, to) => {
+    if (stored && model.covered && (from < model.covered[0] || to > model.covered[1])) return stored;
     const width = roundStep(Math.max(minWidth, model.end / MAX_BUCKETS, 1000));
     if (!cache.has(width)) cache.set(width, computeSeries(model, width));
     return cache.get(width);
   };
+}
+
+function readSeries({ width, rows }, end) {
+  const buckets = Math.ceil(end / width) + 1;
+  const counts = OUTCOMES.map(() => new Uint32Array(buckets));
+  const latencies = [];
+  for (const [bucket, ok, fail, info, p50, p95, max] of rows) {
+    [ok, fail, info].forEach((count, outcome) => (counts[outcome][bucket] = count));
+    if (ok) latencies.push({ bucket, count: ok, p50, p95, max });
+  }
+  return { width, buckets, counts, latencies };
 }
 
 function computeSeries(model, width) {

@@ -12,7 +12,7 @@ function overviewPlot(model, view) {
     draw(context, frame, colors) {
       const pixels = Math.max(1, frame.right - frame.left);
       drawBackground(context, frame, colors, model);
-      const series = model.series(model.end / (pixels / 3));
+      const series = model.series(model.end / (pixels / 3), 0, model.end);
       let maximum = 1;
       for (let bucket = 0; bucket < series.buckets; bucket++) maximum = Math.max(maximum, totalOf(series, bucket));
       const scale = (height - 8) / maximum;
@@ -20,7 +20,7 @@ function overviewPlot(model, view) {
       for (let bucket = 0; bucket < series.buckets; bucket++) {
         drawStack(context, colors, series, bucket, frame.x(bucket * series.width), width, height, scale);
       }
-      drawUncovered(context, frame, colors, model);
+      if (!model.wholeRun) drawUncovered(context, frame, colors, model);
       context.fillStyle = colors.violation;
       for (const finding of model.findings) {
         const x = Math.min(Math.max(frame.x((finding.from + finding.to) / 2), frame.left), frame.right);
@@ -306,7 +306,7 @@ function describeRole(interval) {
 
 function throughputPlot(model) {
   const height = 92;
-  const seriesOf = (frame) => model.series(6 / frame.pixels);
+  const seriesOf = (frame) => model.series(6 / frame.pixels, frame.from, frame.to);
   return {
     height: () => height,
     draw(context, frame, colors) {
@@ -330,7 +330,7 @@ function throughputPlot(model) {
         for (let bucket = first; bucket <= last; bucket++) {
           drawStack(context, colors, series, bucket, frame.x(bucket * series.width), width, height, perSecond * scale);
         }
-        drawUncovered(context, frame, colors, model);
+        if (!model.wholeRun) drawUncovered(context, frame, colors, model);
       });
     },
     detailsAt(frame, x) {
@@ -347,7 +347,7 @@ function throughputPlot(model) {
 
 function latencyPlot(model) {
   const height = 104;
-  const seriesOf = (frame) => model.series(8 / frame.pixels);
+  const seriesOf = (frame) => model.series(8 / frame.pixels, frame.from, frame.to);
   return {
     height: () => height,
     draw(context, frame, colors) {
@@ -381,7 +381,7 @@ function latencyPlot(model) {
           context.stroke();
         }
         context.setLineDash([]);
-        drawUncovered(context, frame, colors, model);
+        if (!model.wholeRun) drawUncovered(context, frame, colors, model);
       });
     },
     detailsAt(frame, x) {

@@ -9,6 +9,8 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.report import write_index, write_report
+from rashomon.harness.report.page import report_page
+from rashomon.harness.report.run_directory import read_run_directory
 from tests.support.browser import BROWSERS, Browser, find_browser
 from tests.support.sample_run import KINDS
 from tests.support.snapshots import wording
@@ -115,6 +117,15 @@ def test_every_report_renders_without_an_error_and_loads_nothing(reader: Reader,
     assert reader.browser.requests == [page.as_uri()]
     if kind not in ("failed", "empty"):
         assert int(reader.attribute("drawn") or 0) > 0
+
+
+def test_the_plots_continue_after_the_operations_that_a_page_holds(reader: Reader, valid: Path) -> None:
+    page = valid.with_name("shortened.html")
+    page.write_text(report_page(read_run_directory(valid.parent), max_operations=50)[0], "utf-8")
+    reader.open(page)
+    reader.point("latency", 800, 30)
+    assert "successful operations" in reader.tip
+    assert reader.browser.complaints == []
 
 
 def test_an_index_opens_without_an_error(reader: Reader, tmp_path: Path) -> None:
