@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from rashomon.harness.diagnosis.fault_timeline import RoleInterval, read_notes, read_roles
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event, SavedHistory, last_time
+from rashomon.harness.history.events import Event, SavedHistory, last_time
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page_data import page_data
@@ -44,21 +44,19 @@ class LiveRun:
     def __init__(self, directory: Path) -> None:
         self._statuses = SavedHistory(directory / "statuses.jsonl")
         self._history = SavedHistory(directory / "history.jsonl")
-        self._faults_and_notes: list[Event] = []
-        """All such events, because a fault may have begun before the window."""
-        self._seen = 0
         self._lock = threading.Lock()
 
     def view(self) -> LiveView:
         with self._lock:
-            self._read_new_events()
+            self._history.refresh()
+            self._statuses.refresh()
             now = last_time([*self._history[-1:], *self._statuses[-1:]])
             oldest = last_time(self._history[-_MAX_EVENTS - 1 : -_MAX_EVENTS])
             began = max(now - _WINDOW_NS, oldest)
             operations = read_operations(_since(self._history, began))
-            faults = [fault for fault in find_injections(self._faults_and_notes) if fault.ended_or_never >= began]
+            faults = [fault for fault in find_injections(self._history) if fault.ended_or_never >= began]
             roles = read_roles(_since(self._statuses, began), now, faults)
-            notes = [note for note in read_notes(self._faults_and_notes) if note.time >= began]
+            notes = [note for note in read_notes(self._history) if note.time >= began]
         role_by_replica = {role.replica: role for role in roles}
         plots = page_data(operations, faults, roles, notes, (), list(role_by_replica), now, len(operations))
         return LiveView(
@@ -67,13 +65,6 @@ class LiveRun:
             figures=performance_figures(operations, max(began, now - CURRENT_SECONDS * _SECOND_NS), now),
             plots=plots | {"from": began // 1000, "origin": 0, "hasTimes": True},
         )
-
-    def _read_new_events(self) -> None:
-        self._history.refresh()
-        self._statuses.refresh()
-        while events := self._history[self._seen : self._seen + _MAX_EVENTS]:
-            self._faults_and_notes += (event for event in events if event.get("process") in (NEMESIS, HARNESS))
-            self._seen += len(events)
 
 
 def _since(lines: Sequence[Event], time_ns: int) -> Sequence[Event]:

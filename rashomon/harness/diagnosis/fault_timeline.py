@@ -11,7 +11,7 @@ from typing import Any
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
+from rashomon.harness.history.events import FINAL_READS, HARNESS, Event, non_client_events
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import grouped
 from rashomon.harness.history.values import as_integer, plain_text
@@ -155,8 +155,8 @@ def read_notes(events: Iterable[Event]) -> list[Note]:
     """
     return [
         Note(time, plain_text(event.get("value") or "", 400), plain_text(event.get("replica") or "", 40))
-        for event in events
-        if event.get("process") == HARNESS and (time := as_integer(event.get("time"))) is not None
+        for event in non_client_events(events)
+        if event["process"] == HARNESS and (time := as_integer(event.get("time"))) is not None
         if event.get("value") != CAUGHT_UP
     ]
 

@@ -115,7 +115,7 @@ class HistoryWriter:
         must then not send the operation, because a history with a missing operation is worse than a history that ends
         early.
         """
-        body = _encode(event)[1:]  # outside the lock, so that other threads don't wait
+        body = encode_line(event)[1:]  # outside the lock, so that other threads don't wait
         with self._lock:
             if self._file is None:
                 return event
@@ -148,7 +148,7 @@ class HistoryWriter:
                 lines = os.pread(file.fileno(), size - start, start).splitlines()
         except OSError:
             return []
-        return list(map(_parse_line, lines[1:] if start else lines))
+        return list(map(parse_line, lines[1:] if start else lines))
 
     def __len__(self) -> int:
         return self._count
@@ -175,15 +175,15 @@ class HistoryWriter:
         self._file = None
 
 
-def _encode(event: Event) -> bytes:
-    """Encode an event as `json` does. `msgspec` is much faster, but differs for floats and for text that is not ASCII."""
-    if _PLAIN_TYPES.issuperset(map(type, event.values())):
+def encode_line(value: Any) -> bytes:
+    """Encode a value as `json` does. `msgspec` is much faster, but differs for floats and for text that is not ASCII."""
+    if type(value) is dict and _PLAIN_TYPES.issuperset(map(type, value.values())):
         try:
-            if (line := msgspec.json.encode(event)).isascii():
+            if (line := msgspec.json.encode(value)).isascii():
                 return line
         except (UnicodeError, OverflowError):
             pass
-    return _encode_by_json(event).encode()
+    return _encode_by_json(value).encode()
 
 
 class BadHistory(ValueError):
@@ -208,6 +208,8 @@ class SavedHistory(Sequence[Event]):
         """All events if the history is short enough to keep in memory, or else None."""
         self._scanned_bytes = 0
         self._scanned_lines = 0
+        self.non_client_events: list[Event] = []
+        """The events of the nemesis and the harness, which are kept in memory even if the history is long."""
         self.refresh()
 
     @property
@@ -227,6 +229,8 @@ class SavedHistory(Sequence[Event]):
                             self.error = f"{self.path}:{self._scanned_lines + 1}: {error}"
                         return
                     self._offsets.append(self._scanned_bytes)
+                    if event.get("process") in NON_CLIENTS:
+                        self.non_client_events.append(event)
                     if self._cached_events is not None:
                         self._cached_events.append(event)
                         if len(self._cached_events) > _MAX_KEPT:
@@ -260,7 +264,7 @@ class SavedHistory(Sequence[Event]):
             return
         with self.path.open("rb") as lines:
             lines.seek(self._offsets[first])
-            yield from map(_parse_line, islice(filter(bytes.strip, lines), end - first))
+            yield from map(parse_line, islice(filter(bytes.strip, lines), end - first))
 
 
 def read_history(path: Path) -> SavedHistory:
@@ -277,7 +281,7 @@ def read_history(path: Path) -> SavedHistory:
 def _parse_event(line: bytes) -> Event:
     """Parse a line that has not been read before. Raises `BadHistory` if it is not an event."""
     try:
-        event = _parse_line(line)
+        event = parse_line(line)
     except ValueError as error:
         raise BadHistory(f"not JSON ({error}): fix or remove the line") from error
     except RecursionError as error:
@@ -287,7 +291,7 @@ def _parse_event(line: bytes) -> Event:
     return event
 
 
-def _parse_line(line: bytes) -> Any:
+def parse_line(line: bytes) -> Any:
     """Parse a line of JSON. `msgspec` is three times faster than `json`, but rejects NaN and broken characters."""
     try:
         return msgspec.json.decode(line)
@@ -305,6 +309,13 @@ def harness_event(f: str, value: str, **fields: Any) -> Event:
     return {"type": "info", "process": HARNESS, "f": f, "value": value, **fields}
 
 
+def non_client_events(history: Iterable[Event]) -> Sequence[Event]:
+    """Return the events of the nemesis and the harness. For a `SavedHistory`, this takes no pass over the operations."""
+    if isinstance(history, SavedHistory):
+        return history.non_client_events
+    return [event for event in history if event.get("process") in NON_CLIENTS]
+
+
 def recorded_by_harness(history: Iterable[Event], f: str) -> Iterator[Event]:
     """Yield the harness's events of one kind."""
-    return (event for event in history if event.get("process") == HARNESS and event.get("f") == f)
+    return (event for event in non_client_events(history) if event["process"] == HARNESS and event.get("f") == f)

@@ -14,7 +14,7 @@ from rashomon.faults.promotion import LEFT_RUNNING
 from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.crash_files import CrashFiles, read_crash_files
-from rashomon.harness.history.events import NEMESIS, Event
+from rashomon.harness.history.events import NEMESIS, Event, non_client_events
 from rashomon.harness.text import counted, list_first
 
 _UNSYNCED = "not synced"
@@ -244,7 +244,7 @@ class RecordedInjection:
 def find_injections(history: Iterable[Event]) -> list[RecordedInjection]:
     """Return the fault injections in a history, in the order in which they began. Malformed events are skipped."""
     by_number: dict[int, RecordedInjection] = {}
-    for event in history:
+    for event in non_client_events(history):
         number, time = event.get("number"), event.get("time")
         if EXITED in event:
             _add_exit(by_number.values(), str(event[EXITED]))

@@ -19,6 +19,8 @@ from rashomon.harness.text import shorten
 PLAIN_TYPES = frozenset({int, str, float, bool, type(None)})
 """The Python types of scalar JSON values."""
 
+_NUMBER_TYPES = (int, float)  # evaluating `int | float` for each event would be slower
+
 MAX_DEPTH = 100
 """The maximum nesting depth of a value. Deeper values would overflow Python's stack in the middle of a check."""
 
@@ -206,7 +208,7 @@ def as_list(value: Any) -> list[Any]:
 
 def as_number(value: Any) -> float | None:
     """Return the value if it is a finite number, and None otherwise."""
-    if isinstance(value, bool) or not isinstance(value, int | float):
+    if isinstance(value, bool) or not isinstance(value, _NUMBER_TYPES):
         return None
     try:
         return value if math.isfinite(value) else None

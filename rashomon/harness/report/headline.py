@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any
 
 from rashomon.harness.checkers.guarantees import LOSSES
@@ -110,7 +111,7 @@ def read_shown_findings(
 
     The findings' pictures also show nearby `operations`.
     """
-    end = last_time([*run.events, *run.statuses])
+    end = last_time(chain(run.events, run.statuses))
     faults = find_injections(run.events)
     numbers = numbers or worst_first(run.results)[:_MAX_FINDINGS]
     findings = read_findings(run.results.checks, operations, faults, end, numbers=numbers)

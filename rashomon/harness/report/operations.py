@@ -22,7 +22,7 @@ import msgspec
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.flow_trials import TRIAL, Schedule, TrialResult
 from rashomon.harness.history.formats.jepsen import RETURNING
-from rashomon.harness.history.operations import TRANSACTION, TXN
+from rashomon.harness.history.operations import PROCESS_TYPES, TRANSACTION, TXN
 from rashomon.harness.history.values import as_list, show_steps
 from rashomon.harness.report.text import as_integer, plain_text, value_text
 
@@ -36,7 +36,7 @@ _MAX_ELEMENT_LENGTH = 40
 _SHOWN_AT_EACH_END = 2
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True, unsafe_hash=True)  # never modified, but a frozen dataclass is five times as slow to create
 class DisplayedOperation:
     """One client operation, with its values formatted as strings for display. Times are nanoseconds since the run began."""
 
@@ -111,7 +111,11 @@ def pair_leniently(events: Iterable[Event]) -> Iterator[tuple[Event, Event]]:
     pending: dict[str, Event] = {}
     for event in events:
         process = event.get("process")
-        if process in (NEMESIS, HARNESS) or not isinstance(process, int | str) or as_integer(event.get("time")) is None:
+        if (
+            process in (NEMESIS, HARNESS)
+            or not isinstance(process, PROCESS_TYPES)
+            or as_integer(event.get("time")) is None
+        ):
             continue
         invocation = pending.pop(str(process), None)
         if event.get("type") == "invoke":

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import socket
 import uuid
@@ -13,7 +12,7 @@ from typing import Any
 
 from rashomon.faults.traits import OptionsByName
 from rashomon.harness.files import short_socket_path
-from rashomon.harness.history.events import NEW_RESPONSE, RESPONSE, SERVER_ROLE
+from rashomon.harness.history.events import NEW_RESPONSE, RESPONSE, SERVER_ROLE, encode_line, parse_line
 from rashomon.harness.history.new_responses import OutcomeOfDelete, PresumedOutcome
 from rashomon.harness.history.operation_errors import BACKLOG_FULL, ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
@@ -181,7 +180,7 @@ class ExternalClient(Client):
         return parse_response(line)
 
     def _send_line(self, message: object) -> None:
-        line = json.dumps(message).encode() + b"\n"
+        line = encode_line(message) + b"\n"
         written = os.write(self._socket.fileno(), line)  # `sendall` would first poll, although the buffer is empty
         if written < len(line):
             self._socket.sendall(line[written:])
@@ -203,7 +202,7 @@ def response_seconds(timeout_seconds: float) -> float:
 
 def parse_response(line: bytes) -> dict[str, Any]:
     """Parse a response of the client process. An error message is redacted and truncated."""
-    response: dict[str, Any] = json.loads(line.decode())
+    response: dict[str, Any] = parse_line(line)
     if len(response) == 1 and "ok" in response:
         return response
     learn_issued(response.pop("secrets", ()))

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.history.events import BadHistory, HistoryWriter, read_history
+from rashomon.harness.history.events import BadHistory, HistoryWriter, non_client_events, read_history
 from rashomon.harness.history.gc_pause import garbage_collection_paused
 from tests.support.snapshots import message_matches, wording
 
@@ -130,6 +130,20 @@ def test_a_history_that_stays_in_the_file_reads_like_a_list(
         assert history[part] == events[part]
     with pytest.raises(IndexError):
         history[8]
+
+
+def test_the_notes_and_faults_of_a_long_history_need_no_further_pass(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("rashomon.harness.history.events._MAX_KEPT", 0)
+    writer = HistoryWriter(tmp_path / "history.jsonl")
+    events = [writer.append({"process": process}) for process in ("harness", 1, [])]
+    history = writer.recorded()
+    events += [writer.append({"process": process}) for process in (2, "nemesis")]
+    history.refresh()
+    writer.close()
+    writer.path.unlink()
+    assert non_client_events(history) == non_client_events(events) == [events[0], events[-1]]
 
 
 def test_cycles_are_collected_although_the_collector_was_often_paused() -> None:

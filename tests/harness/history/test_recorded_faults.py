@@ -13,7 +13,12 @@ def injected(number, fault, **fields):
 
 
 def test_an_exit_belongs_to_the_latest_disk_fault():
-    history = [injected(1, "disk-full"), injected(2, "sync-fails"), injected(3, "pause"), {"f": "note", EXITED: "n2"}]
+    history = [
+        injected(1, "disk-full"),
+        injected(2, "sync-fails"),
+        injected(3, "pause"),
+        {"process": "harness", "f": "note", EXITED: "n2"},
+    ]
     assert [fault.exited for fault in find_injections(history)] == [[], ["n2"], []]
 
 

@@ -48,7 +48,7 @@ from rashomon.harness.checkers.run.downtime import (
     measure_failovers,
     merge,
 )
-from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, Event
+from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, Event, non_client_events
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.text import list_first
 
@@ -75,16 +75,16 @@ class Availability(Checker):
 
 def measure(history: Sequence[Event], options: CheckOptions | None = None) -> dict[str, Any] | None:
     """Return the availability statistics of a history (see the module docstring), or None if no client sent an operation."""
-    operations, successes, other_events = 0, list[int](), list[Event]()
+    operations = 0
+    successes: list[int] = []
     for event in history:
-        if event.get("process") in (NEMESIS, HARNESS):
-            other_events.append(event)
-        elif event.get("replica") != RESOURCE:
+        if event.get("process") not in (NEMESIS, HARNESS) and event.get("replica") != RESOURCE:
             operations += event["type"] == "invoke"
             if event["type"] == "ok":
                 successes.append(int(event["time"]))
     if not operations:
         return None
+    other_events = non_client_events(history)
     injections = find_injections(other_events)
     until = end_of_measurement(other_events, options or CheckOptions())
     calls = list(read_calls(history, CheckOptions()))  # without the model, which is slow and only tells writes apart

@@ -65,7 +65,15 @@ from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors,
 from rashomon.harness.checkers.run.liveness import PROGRESS, STALLED
 from rashomon.harness.checkers.run.unusable_operations import find_unusable_operation
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, WORK_OVER, Event, recorded_by_harness
+from rashomon.harness.history.events import (
+    HARNESS,
+    NEMESIS,
+    RESOURCE,
+    WORK_OVER,
+    Event,
+    non_client_events,
+    recorded_by_harness,
+)
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operation_errors import DESCRIPTION, OperationError, is_connect_failure
 from rashomon.harness.text import counted
@@ -171,7 +179,9 @@ class ClientErrors(Checker):
 
     def _note_habits(self, history: Sequence[Event], options: CheckOptions, elsewhere: Counter[str]) -> CheckResult:
         valid = CheckResult(self.name, "valid", "no client bug was observed while no fault was active")
-        seen = {event["f"]: event for event in history if event.get("process") == HARNESS and "f" in event}
+        seen = {
+            event["f"]: event for event in non_client_events(history) if event["process"] == HARNESS and "f" in event
+        }
         notes = [*_describe_ignored(_successes_without_request(history), elsewhere)]
         habits = {CONTACTED_REPLICAS, REPEATED_READS, FOUND_APART, SHARED_STATE}.intersection(seen)
         if notes:
@@ -291,7 +301,7 @@ class _Outage(NamedTuple):
 def _outages(history: Sequence[Event]) -> list[_Outage]:
     """Return the measured outages, sorted by start time. Each ends when the healing of its fault begins."""
     outages = []
-    for injection in find_injections(event for event in history if event.get("process") == NEMESIS):
+    for injection in find_injections(history):
         if injection.applied_at is None or injection.healing_at is None:
             continue
         cuts_links = recorded_fault_traits(injection.fault).isolation is not None  # a delayed link times out too
@@ -326,7 +336,8 @@ def _successes_while_unreachable(history: Sequence[Event]) -> tuple[int, Counter
     if not waiting:
         return 0, Counter()
     # Only these events list all replicas. Some replicas may never have been assigned to a client.
-    known = [event["replicas"] for event in history if event.get("f") in (PROGRESS, STALLED) and event.get("replicas")]
+    events = non_client_events(history)
+    known = [event["replicas"] for event in events if event.get("f") in (PROGRESS, STALLED) and event.get("replicas")]
     replicas = set(known[0]) if known else None
     without_replica, elsewhere = 0, Counter[str]()
     active: list[_Outage] = []

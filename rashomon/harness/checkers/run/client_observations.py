@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from rashomon.harness.history.events import Event, harness_event
+from rashomon.harness.history.events import Event, harness_event, recorded_by_harness
 
 REQUESTS = "requests"
 SHARED_STATE = "shared state"
@@ -17,7 +17,7 @@ POSSIBLE_LEADERS = "possible leaders"
 
 
 def possible_leaders(events: Iterable[Event]) -> list[str]:
-    return next((list(event.get("replicas", ())) for event in events if event.get("f") == POSSIBLE_LEADERS), [])
+    return next((list(event.get("replicas", ())) for event in recorded_by_harness(events, POSSIBLE_LEADERS)), [])
 
 
 def requests_sent(max_requests_by_replica: Mapping[str, int]) -> Event:

@@ -42,7 +42,7 @@ Span = tuple[int, int]
 _Time = TypeVar("_Time", bound=float)
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)  # there is one for each success, and a frozen dataclass is slow to create
 class Downtime:
     """A period without a successful operation. Times are nanoseconds since the start of the run."""
 

@@ -22,7 +22,7 @@ from typing import Any
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Verdict
 from rashomon.harness.checkers.run.conditions import TEST_SOUND
-from rashomon.harness.history.events import HARNESS, Event, harness_event
+from rashomon.harness.history.events import HARNESS, Event, harness_event, non_client_events
 from rashomon.harness.history.faults import Proof, RecordedInjection, find_injections
 from rashomon.harness.text import list_first
 
@@ -49,6 +49,7 @@ class FaultsChecker(Checker):
     question = "Did the faults take effect, on which replicas, and were they healed?"
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        history = non_client_events(history)
         injections = find_injections(history)
         verdict, sentence = _verdict(injections, options.faults_expected)
         if not injections and (missed := [str(event["value"]) for event in history if event.get("never_triggered")]):

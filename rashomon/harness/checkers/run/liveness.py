@@ -41,7 +41,13 @@ from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Finding, ReplicaExit
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event, harness_event, recorded_by_harness
+from rashomon.harness.history.events import (
+    NEMESIS,
+    Event,
+    harness_event,
+    non_client_events,
+    recorded_by_harness,
+)
 from rashomon.harness.text import capitalize
 
 DIED = "died"
@@ -113,7 +119,7 @@ def silent_replicas(history: Sequence[Event]) -> list[str]:
 
 def _with_logs(history: Sequence[Event]) -> list[Event]:
     """Return the nemesis and harness events, with the information from the replicas' logs merged into each stall event."""
-    events = [event for event in history if event.get("process") in (NEMESIS, HARNESS)]
+    events = list(non_client_events(history))
     for logs in [event for event in events if event.get("f") == STALL_IN_LOGS]:
         events = [
             {**event, "value": f"{event['value']}; {logs['value']}", "doubt": event.get("doubt") or logs.get("doubt")}

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.result import Finding, Verdict
 from rashomon.harness.checkers.run.calls import ClientCall, read_calls
 from rashomon.harness.checkers.run.downtime import end_of_measurement
 from rashomon.harness.checkers.run.machine_delays import MachineDelays
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.events import HARNESS, Event, non_client_events
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.values import show
 
@@ -68,7 +68,7 @@ class ObservedRun:
         self.history = history
         self.options = options
         self.leader_role = leader_role
-        events = [event for event in history if event.get("process") in (NEMESIS, HARNESS)]
+        events = non_client_events(history)
         self.harness_events = [event for event in events if event["process"] == HARNESS]
         self.delays = MachineDelays(self.harness_events)
         self.injections = find_injections(events)
