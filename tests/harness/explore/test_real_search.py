@@ -297,6 +297,7 @@ def test_a_finding_that_does_not_come_again_is_kept_and_not_reduced(tmp_path):
     assert [trial.purpose for trial, _ in done[REPETITIONS + 1 :]] == ["shape"] * 3
     save_state(tmp_path, search.state, search.subjects)
     assert snapshot("reproduced in 0 of 4 runs") in wording(campaign_path(tmp_path, 0).read_text())
+    assert "recurrence: {shown: 0, runs: 4}" in campaign_path(tmp_path, 0).read_text()
     assert load_campaign(campaign_path(tmp_path, 0))[0].seed == done[0][1].seed
 
 

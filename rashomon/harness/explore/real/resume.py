@@ -129,6 +129,7 @@ def _campaign_text(finding: RealFinding, subject: Subject, directory: Path) -> s
     campaign = {
         "name": entry["name"],
         "description": f"{', '.join(finding.anomalies)}: {finding.reproduction}",
+        "recurrence": finding.recurrence.model_dump(),
         **entry,
         "systems": relative_system(entry["systems"], directory),
         "seeds": best.showed or best.choice.seed,
