@@ -75,7 +75,7 @@ def explore_command(
     protocol            virtual  faults, delays, options and the cluster's size
       in containers     real     workloads and fault patterns
     Maelstrom program   virtual  faults, delays, load and the cluster's size
-    external system     real     workloads, fault patterns and their triggers
+    external system     real     workloads, episodes of faults and crash points
       with --cluster    virtual  workloads and fault patterns
     application         real     also a fault at each step of a request
     flows, recording    real     overlapping and interrupted requests

@@ -21,8 +21,6 @@ from rashomon.harness.text import capitalize, counted
 RECENT_SECONDS = 0.5
 """After a longer time without writes, a store that saves them only periodically may have nothing left to lose."""
 KEPT = (WRITES_KEPT, DELETES_KEPT)
-_MIN_WRITES = 10
-_MIN_DELETES = 3
 _PLURAL_BY_KIND = {
     PAUSE: "pauses",
     CRASH: "crashes",
@@ -108,11 +106,3 @@ def gaps_of(guarantee: str, kind: str, met: Counts, has_leader: bool) -> list[st
     if guarantee in KEPT and kind in _OUTAGES and met[counts.LEADER_HITS] and met.is_zero(counts.TAKEOVERS):
         phrases.append(_NO_FAILOVER)
     return [f"{capitalize(phrase)}." for phrase in phrases]
-
-
-def needs_more_work(guarantee: str, kind: str, met: Counts) -> bool:
-    """Return whether a cell has weak evidence, which more operations before the fault can strengthen."""
-    if guarantee == DELETES_KEPT:
-        return met[counts.LASTING_DELETES] < _MIN_DELETES
-    writes = met[counts.LASTING_WRITES if guarantee == WRITES_KEPT else counts.WRITES]
-    return writes < _MIN_WRITES or NO_DEQUEUE.limits(guarantee, kind, met)

@@ -210,8 +210,10 @@ class Phases:
         if aims_reads(spec):
             only_role = cluster.leader_role if spec.clients.mode == "leader" else None
             self.clients.aim_reads(CutOffReads(self.nemesis.in_effect, self.clients.activity, only_role).next_read)
+        self._recovery_reads: RecoveryReads | None = None
         if checks_each_recovery(spec):
             recovery = RecoveryReads(spec, self.nemesis, self.clients.activity, history, environment.leaders)
+            self._recovery_reads = recovery
             self.clients.aim_reads(recovery.next_read)
             if has_default_schedule(spec):
                 self.nemesis.postpones = recovery.postpones

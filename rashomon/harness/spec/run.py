@@ -201,7 +201,9 @@ class RunSpec(ExtensibleSpec):
         default=False,
         description="Whether the times of the faults and `duration_seconds` are only upper limits. A fault then ends once "
         "clients have worked under a new leader, and the run moves on once all replicas serve again. The faults end when a "
-        "replica crashes. Runs with crash points or limits, simulated runs and scenarios keep their schedule.",
+        "replica crashes. In a pause of ten seconds or more between two faults, the recent keys are read back from every "
+        "replica, and the faults go on only if the cluster works again. "
+        "Runs with crash points or limits, simulated runs and scenarios keep their schedule.",
     )
     maintenance: bool | list[str] = Field(
         default=False,

@@ -10,7 +10,8 @@ from __future__ import annotations
 import math
 import re
 import threading
-from collections.abc import Callable, Collection
+from bisect import bisect
+from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
@@ -65,6 +66,7 @@ class ReplicaActivity:
         self._served: dict[str, int] = {}
         """For each replica that has completed an operation, the invocation time of its last success."""
         self._change_by_replica: dict[str, AcknowledgedChange] = {}
+        self._change_by_key: dict[str, AcknowledgedChange] = {}
         self._resting_changes: list[AcknowledgedChange] = []
         self._early_errors: dict[str, dict[str, int]] = {}
         """For each replica, the errors that it returned before the first fault, each with the time of its first
@@ -99,7 +101,7 @@ class ReplicaActivity:
 
     def record_change(self, replica: str, change: AcknowledgedChange, is_resting: bool = False) -> None:
         with self._lock:
-            self._change_by_replica[replica] = change
+            self._change_by_replica[replica] = self._change_by_key[change.key] = change
             if is_resting:
                 self._resting_changes.append(change)
 
@@ -107,6 +109,13 @@ class ReplicaActivity:
         """Return the first change of a resting key that was called after `since`."""
         with self._lock:
             return next((change for change in self._resting_changes if change.called >= since), None)
+
+    def keys_changed_before(self, times: Iterable[int], count: int) -> list[str]:
+        """Return `count` keys for each time: those whose last change was acknowledged most shortly before it."""
+        with self._lock:
+            changes = sorted(self._change_by_key.values())
+        ends = [bisect(changes, (time,)) for time in times]
+        return list(dict.fromkeys(change.key for end in ends for change in changes[:end][-count:]))
 
     def latest_change(self, without: Collection[str] = ()) -> AcknowledgedChange | None:
         """Return the last change that any replica has acknowledged, except for the replicas in `without`."""

@@ -200,7 +200,7 @@ def test_explore_on_real_replicas_counts_the_anomalies_of_repetitions(
     (tmp_path / "campaign.yaml").write_text("systems: redis\nexpect: {violation: lost write}\n")
     search = Search(subjects_of(tmp_path / "campaign.yaml"), SearchState(fingerprint="", seed=1))
     for anomalies in ([LOST], later):
-        trial = search.patterns.randomized(0) if not search.state.runs else search.next_trial()
+        trial = search.next_trial()
         assert trial is not None
         search.record(trial, RunOutcome("violation", "so", "folder", anomalies))
     assert search.outcome().exit_code == code

@@ -17,7 +17,8 @@ from rashomon.harness.engine.phases import watch_machine
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.candidates import smaller_versions
-from rashomon.harness.explore.real.plan import Plan, Reaction
+from rashomon.harness.explore.real.pattern_search import randomized_run
+from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import RunOutcome
@@ -239,7 +240,7 @@ def real_subject(tmp_path, text):
 def test_a_search_in_a_real_system_limits_only_the_runs_of_the_case_as_written(tmp_path, faults):
     case, subject = real_subject(tmp_path, faults)
     plan = Plan(subject, 1)
-    choices = [plan.generate("register", number).choice for number in range(7)]
+    choices = [randomized_run(plan, ["register"], number).choice for number in range(7)]
     assert [number for number, choice in enumerate(choices) if choice.has_limits] == [0, 3, 6]
     for choice in choices[::3]:
         spec = plan.subject.case(choice)
@@ -249,8 +250,6 @@ def test_a_search_in_a_real_system_limits_only_the_runs_of_the_case_as_written(t
             fault.at_seconds for fault in planned_injections(case)
         ]
     assert all(choice.has_limits for _, choice in smaller_versions(choices[0]))
-    kill = Reaction("a kill", "kill", {}, keeps_faults=True)
-    assert not plan.with_triggered_fault({"log": "ready"}, kill, choices[0], keep=True).has_limits
 
 
 @pytest.mark.slow

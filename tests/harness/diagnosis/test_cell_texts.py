@@ -4,7 +4,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.guarantees import DELIVERED_ONCE, ORDER_KEPT
-from rashomon.harness.diagnosis.cell_evidence import count_passed, faults_in_plural, format_size, needs_more_work
+from rashomon.harness.diagnosis.cell_evidence import count_passed, faults_in_plural, format_size
 from rashomon.harness.diagnosis.consistency import TableBuilder
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import Counts
@@ -42,22 +42,6 @@ def test_the_plural_of_each_kind_of_fault():
 )
 def test_a_cell_has_the_count_that_concerns_its_row(guarantee, kind, text):
     assert count_passed(guarantee, kind, Counts(by_name=ENOUGH | {counts.LASTING_DELETES: 1})) == text
-
-
-@pytest.mark.parametrize(
-    ("guarantee", "count", "enough"), [(DELETES, counts.LASTING_DELETES, 3), (READS, counts.WRITES, 10)]
-)
-def test_few_changes_need_more_operations(guarantee, count, enough):
-    results = [needs_more_work(guarantee, "pause", Counts(by_name={count: number})) for number in (enough - 1, enough)]
-    assert results == [True, False]
-
-
-@pytest.mark.parametrize(
-    ("more", "expected"),
-    [({}, False), ({counts.LASTING_WRITES: 9}, True), ({counts.DEQUEUE: 0}, True), ({counts.RECENT_WRITES: 0}, False)],
-)
-def test_more_operations_help_only_against_few_changes_and_missing_dequeues(more, expected):
-    assert needs_more_work(WRITES, "crash", Counts(by_name=ENOUGH | more)) == expected
 
 
 # ---- Cells

@@ -80,7 +80,7 @@ def test_the_pattern_is_tried_again_with_the_weaker_promise_also_after_resuming(
         assert trial.words == first.words
         assert "staleness" in current.case_of(trial).checks.checkers
         assert fit_choice(trial.choice, subject_of()).allowances == EVENTUAL
-        assert current.case_of(next(current.repeats.trials())).consistency is None
+        assert current.case_of(next(current.repeats.of_worst_finding())).consistency is None
         assert current.outcome().verdict == "violation"
         assert "`consistency: eventual`" in table_of_search(current.state, 0, "").advice[0]
 

@@ -9,7 +9,7 @@ import pytest
 from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.resume import fit_choice
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.state import Learned, PointProgress, SavedTrigger, SearchState
+from rashomon.harness.explore.real.state import Learned, PointProgress, SearchState
 from rashomon.harness.explore.real.subject import Subject, load_entry
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.history.ballast import BallastRecord
@@ -31,11 +31,8 @@ http:
 
 def search_of(acceptance="accepted", **keys):
     entry = {"name": "store", "systems": str(STORE), **keys}
-    file = SavedTrigger(
-        subject=0, trigger={"file": "log", "is": "written"}, count=1, seen_in=choice_of(), keeps_faults=True
-    )
-    learned = Learned(values={"register": {"8-kib": acceptance, "64-kib": acceptance}})
-    state = SearchState(fingerprint="", seed=1, moments=[file], learned={0: learned})
+    learned = Learned(changes_files=True, values={"register": {"8-kib": acceptance, "64-kib": acceptance}})
+    state = SearchState(fingerprint="", seed=1, learned={0: learned})
     return Search([Subject(entry, load_entry(entry))], state)
 
 
@@ -64,16 +61,6 @@ def test_later_runs_write_only_what_the_store_has_kept(mib, end, repeated, betwe
     fill(search, mib, end)
     assert sizes(search.patterns.with_ballast()) == repeated
     assert sizes(search.points.trials()) == between_crashes
-
-
-def test_early_ballast_leaves_the_first_pass_to_the_other_crash_points():
-    search = search_of()
-    fill(search, 100, "complete")
-    trials = []
-    for _ in range(6):
-        trials.append(search.next_trial())
-        search.record(trials[-1], VALID)
-    assert [trial.choice.ballast_mib for trial in trials if trial.purpose == "points"] == [0]
 
 
 def test_ballast_ends_when_it_reveals_no_new_point():

@@ -65,7 +65,7 @@ def test_every_saved_run_yields_the_same_campaign(entry):
     reducing = finding(entry, smaller={"entry": entry})
     state = read_state(saved(reducing, moments=[event], earlier_findings=[{"finding": finding(entry), "number": 0}]))
     versions = [state.findings[0].best, state.findings[0].reduction.smaller, state.earlier_findings[0].finding.best]
-    for choice in (state.moments[0].seen_in, *(version.choice for version in versions)):
+    for choice in (version.choice for version in versions):
         assert subject_of().campaign(choice) == {**entry, "systems": str(STORE)}
     assert state.format == 4
     assert read_state(state.model_dump_json().encode()) == state
@@ -150,7 +150,7 @@ def test_a_later_format_is_reported(tmp_path):
         resume(tmp_path, format=5)
 
 
-@pytest.mark.parametrize(("line", "count"), [("ready", 2), ("GET /kv/rashomon-probe", 0)])
-def test_a_saved_event_that_the_harness_has_caused_counts_as_unseen(line, count):
-    event = {"subject": 0, "trigger": {"log": line}, "count": 2, "seen_in": ENTRY, "keeps_faults": True}
-    assert read_state(saved(moments=[event])).moments[0].count == count
+@pytest.mark.parametrize("trigger", [{"log": "ready"}, {"file": "dump", "is": "replaced"}])
+def test_a_saved_file_change_shows_that_the_system_can_have_crash_points(trigger):
+    event = {"subject": 0, "trigger": trigger, "count": 2, "seen_in": ENTRY, "keeps_faults": True}
+    assert read_state(saved(moments=[event])).learned[0].changes_files == ("file" in trigger)

@@ -328,7 +328,7 @@ def test_an_anomaly_of_a_finding_does_not_accompany_it():
 
 @pytest.mark.parametrize(
     ("item", "purpose", "patterns"),
-    [(LOSS, "shape", ["0 a pattern"]), (STALE, "shape", []), (damage("lost write"), "shape", []), (LOSS, "moment", [])],
+    [(LOSS, "shape", ["0 a pattern"]), (STALE, "shape", []), (damage("lost write"), "shape", []), (LOSS, "points", [])],
 )
 def test_a_pattern_is_exhausted_only_by_severe_damage_that_needs_it(item, purpose, patterns):
     assert state_after(item, purpose=purpose).shapes_with_findings == patterns

@@ -15,7 +15,7 @@ from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS
 from rashomon.harness.explore.real.point_search import PointSearch
 from rashomon.harness.explore.real.sightings import DamageSighting, key_of
-from rashomon.harness.explore.real.state import Learned, PointProgress, SavedTrigger, SearchState
+from rashomon.harness.explore.real.state import Learned, PointProgress, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.history.point_coverage import PointCoverage
 from tests.support.search_runs import (
@@ -37,18 +37,12 @@ A, B, C = (HeldCall("n1", f"write {name}", f"write {name}", "start") for name in
 
 @cache
 def plan_of(**keys):
-    return Plan(subject_of(**keys), seed=1)
+    return Plan(subject_of(**keys), seed=1, learned=Learned(changes_files=True))
 
 
 def search_of(systems=1, seed=1, **keys):
     """Return a search in systems that have been seen to write a file, and its state."""
-    triggers = [
-        SavedTrigger(
-            subject=number, trigger={"file": "log", "is": "written"}, count=1, seen_in=choice_of(), keeps_faults=True
-        )
-        for number in range(systems)
-    ]
-    state = SearchState(fingerprint="", seed=seed, moments=triggers)
+    state = SearchState(fingerprint="", seed=seed)
     return PointSearch(systems * [plan_of(**keys)], state), state
 
 
@@ -70,13 +64,11 @@ def ended(state):
 # ---- Looking for findings
 
 
-@pytest.mark.parametrize(("trigger", "system"), [({"log": "ready"}, 0), ({"file": "log", "is": "written"}, 1)])
-def test_a_system_has_no_points_until_it_has_written_a_file(trigger, system):
-    search, state = search_of()
-    assert search.has_points(0)
-    state.moments[0].trigger = trigger
-    state.moments[0].subject = system
-    assert (search.has_points(0), list(search.trials())) == (False, [])
+def test_a_system_has_no_points_until_it_has_written_a_file():
+    search, _ = search_of()
+    assert list(search.trials())
+    search.plans[0] = Plan(search.plans[0].subject, 1)
+    assert not list(search.trials())
 
 
 def test_the_reason_why_a_cluster_has_no_points():
@@ -245,7 +237,6 @@ def test_a_system_keeps_its_points_when_its_runs_have_ended():
     search, state = search_of()
     record(search, ALONE, tried=[A])
     only(state, None)
-    assert search.has_points(0)
     assert describe_points(search, [plan_of()], 0) == snapshot(
         "Replicas were killed at the only crash point that was seen."
     )
@@ -261,7 +252,7 @@ def test_missed_points_are_preferred_after_five_runs():
 
 def test_power_losses_leave_partly_written_files_until_that_has_a_finding():
     _, state = search_of()
-    learned = Learned(values={"register": {"8-kib": "accepted", "1-kib": "accepted"}})
+    learned = Learned(changes_files=True, values={"register": {"8-kib": "accepted", "1-kib": "accepted"}})
     search = PointSearch([Plan(subject_of(), seed=1, learned=learned)], state)
     only(state, ALONE_POWER)
     runs = []

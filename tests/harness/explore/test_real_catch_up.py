@@ -1,4 +1,4 @@
-"""The opening runs of a search fill the consistency report, also for a system that takes no writes without its leader."""
+"""The patterns of a search fill the consistency report, also for a system that takes no writes without its leader."""
 
 from __future__ import annotations
 
@@ -6,12 +6,20 @@ from dataclasses import replace
 
 import pytest
 
-from rashomon.harness.diagnosis.cell_evidence import gaps_of
 from rashomon.harness.diagnosis.fault_kinds import RESTART, planned_kinds
 from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.history.counts import LEADER_HITS, MISSED_WRITES, WRITES, Counts
-from rashomon.harness.run_result import GuaranteeTest, MissedTest, RunGuarantees
-from tests.harness.explore.test_real_search import OPENING, VALID, can_lose_power, describe, faults_of, play, search_of  # noqa: F401
+from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
+from tests.harness.explore.test_real_search import (  # noqa: F401
+    VALID,
+    can_lose_power,
+    describe,
+    faults_of,
+    play,
+    search_of,
+    single_episodes,
+)
 from tests.support.staged_runs import RECOVERY
 
 pytestmark = pytest.mark.slow
@@ -39,46 +47,9 @@ def recovering_only_from(*targets):
     return system
 
 
-def openings(search, system):
-    return [case for trial, case in play(search, system, OPENING + 5) if trial.is_opening]
-
-
-def is_complete(cell):
-    return cell.state == "held" and not gaps_of(RECOVERY, cell.faults, cell.met, has_leader=True)
-
-
 def recovery_cells(search):
     (row,) = table_of_search(search.state, 0, "mine").rows
     return {cell.faults: cell for cell in row.cells if cell.faults != "no fault"}
-
-
-def test_a_system_with_failover_needs_no_further_run(tmp_path):
-    search = search_of(describe(tmp_path))
-    assert len(openings(search, recovering_only_from("leader"))) == OPENING
-    assert {is_complete(cell) for cell in recovery_cells(search).values()} == {True}
-
-
-def test_without_failover_a_follower_is_hit_by_each_kind_of_fault(tmp_path):
-    search = search_of(describe(tmp_path))
-    added = openings(search, recovering_only_from("follower"))[OPENING:]
-    assert list(map(targets_of, added)) == [["follower"]] * 2 + [["leader", "follower"]]
-    assert {is_complete(cell) for cell in recovery_cells(search).values()} == {True}
-
-
-def test_a_resumed_search_hits_a_follower_if_an_earlier_version_had_withheld_the_cell(tmp_path):
-    def system(case):
-        missed = MissedTest(guarantee=RECOVERY, faults=planned_kinds(case)[0], reason="missed writes")
-        return replace(VALID, guarantees=RunGuarantees(names=[RECOVERY], missed=[missed]))
-
-    search = search_of(describe(tmp_path))
-    assert ["follower"] in map(targets_of, openings(search, system)[OPENING:])
-    assert recovery_cells(search)["pause"].is_empty
-
-
-def test_without_roles_each_replica_is_hit_in_turn_but_only_once(tmp_path):
-    search = search_of(describe(tmp_path, "read write", leader=""))
-    added = [case for case in openings(search, recovering_only_from()) if "in turn" in case.case]
-    assert list(map(targets_of, added)) == [["n1", "n2", "n3"]] * 4
 
 
 def test_a_column_that_the_search_cannot_fill_says_why(tmp_path):
@@ -107,19 +78,29 @@ def always_held(*leaders):
     return system
 
 
+def hit_in_turn(search):
+    """Return the targets of the patterns that make a replica catch up."""
+    patterns = (trial for trial in search.patterns.first_pass() if PATTERNS[trial.words].hits_each_replica)
+    return {planned_kinds(case)[0]: targets_of(case) for case in map(search.case_of, patterns)}
+
+
+KINDS = ("network", "pause", "crash", "power loss")
+
+
+def test_a_follower_is_hit_by_each_kind_of_fault(tmp_path):
+    assert hit_in_turn(search_of(describe(tmp_path))) == {kind: ["follower"] for kind in KINDS}
+
+
 def test_the_search_aims_at_the_only_replica_that_takes_writes(tmp_path):
     search = search_of(describe(tmp_path, "read write", leader=""))
-    cases = openings(search, always_held("leader"))
-    assert targets_of(cases[0]) == ["leader"]
-    assert not any("in turn" in case.case for case in cases)
+    ((_, case),) = play(search, always_held("leader"), 1)
+    assert targets_of(case) == ["leader"]
+    assert hit_in_turn(search) == {kind: ["follower"] for kind in KINDS}
     assert "one follower does not hear the leader" in search.plans[0].pattern_names
-    assert is_complete(recovery_cells(search)["network"])
 
 
 def test_if_all_replicas_take_writes_the_search_hits_each_of_them(tmp_path):
     search = search_of(describe(tmp_path, "read write", leader=""))
     play(search, always_held("n1", "n2", "n3"), 1)
     assert recovery_cells(search)["network"].met.is_zero(LEADER_HITS)
-    added = [case for case in openings(search, always_held("n1", "n2", "n3")) if "in turn" in case.case]
-    assert [planned_kinds(case) for case in added] == [["network"], ["pause"]]
-    assert all(is_complete(recovery_cells(search)[kind]) for kind in ("network", "pause", "crash"))
+    assert hit_in_turn(search) == {kind: ["n1", "n2", "n3"] for kind in KINDS}

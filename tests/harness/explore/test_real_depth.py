@@ -17,13 +17,14 @@ from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads.value_kinds import value_of_kind
 from tests.harness.explore.test_real_search import (  # noqa: F401
     LOST,
-    OPENING,
     VALID,
+    after_first_pass,
     can_lose_power,
     describe,
     faults_of,
     play,
     search_of,
+    single_episodes,
 )
 
 pytestmark = pytest.mark.slow
@@ -38,17 +39,19 @@ def operation(f="write", value=None, result=None, type="ok", call=0.0, seconds=0
 
 
 def first_pass(search, outcome=VALID):
-    return [case for _, case in play(search, lambda case: outcome, len(search.patterns.first_pass()), ACCEPTANCE)]
+    cases = []
+    while search.patterns.first_pass():
+        cases += [case for trial, case in play(search, lambda case: outcome, 1, ACCEPTANCE) if trial.is_first_pass]
+    return cases
 
 
 def named(cases, name):
     return [case for case in cases if case.nemesis.name == name]
 
 
-@pytest.mark.parametrize("failover_seconds", [1.5, 12])
-def test_a_long_outage_under_load_follows_the_four_usual_kinds_of_fault(tmp_path, failover_seconds):
+def test_the_first_pass_has_a_long_outage_under_load(tmp_path):
     search = search_of(describe(tmp_path, "read write add remove role"))
-    case = first_pass(search, replace(VALID, failover_seconds=failover_seconds))[4]
+    (case,) = named(first_pass(search), "the leader is isolated for long, then a restart")
     (_, outage), (_, restart) = faults_of(case)
     assert outage.for_seconds >= 20 and case.clients.concurrency == 100 and not case.skip_idle_time
     assert (restart.fault, restart.options["target"]) == ("kill", "all")
@@ -57,8 +60,7 @@ def test_a_long_outage_under_load_follows_the_four_usual_kinds_of_fault(tmp_path
 @pytest.mark.parametrize(("methods", "workload"), [("read write add remove", "set"), ("read write", "register")])
 def test_a_damaged_file_is_tried_with_a_set_if_there_is_one(tmp_path, methods, workload):
     search = search_of(describe(tmp_path, methods, "survives: [corrupt]\n"))
-    (case,) = named(first_pass(search), "a file has flipped bits")
-    assert case.workload.name == workload
+    assert named(first_pass(search), "a file has flipped bits")[-1].workload.name == workload
 
 
 def test_the_first_pass_uses_every_ordinary_fault_between_replicas_and_on_followers(tmp_path):
@@ -81,15 +83,13 @@ def test_latency_follows_the_failover_time(tmp_path, failover_seconds, longest_m
     assert max(choice.options["latency_ms"] for _, choice in faults_of(case)) == longest_ms
 
 
-def test_only_accepted_values_are_written_and_every_workload_is_restarted_with_them(tmp_path):
+def test_only_accepted_values_are_written_and_they_come_last(tmp_path):
     search = search_of(describe(tmp_path, "read write add remove role"), workloads=["register", "set"])
     cases = first_pass(search)
-    restarts = named(cases, "several restarts")
-    assert {case.workload.name for case in restarts} == {"register", "set"}
-    assert all({*case.workload.options["value_kinds"]} == {"unicode", "1-kib", "64-kib"} for case in restarts)
+    assert cases[-2].nemesis.name == "several restarts"
+    assert {*cases[-2].workload.options["value_kinds"]} == {"unicode", "1-kib", "64-kib"}
     assert cases[-1].nemesis.name == "a follower is down for long, then a restart"
     assert {*cases[-1].workload.options["value_kinds"]} == {"unicode", "1-kib"}
-    assert len(search.state.runs) == len(cases)
 
 
 @pytest.mark.parametrize("acceptance", [{}, {"unicode": "undecided"}])
@@ -102,17 +102,11 @@ def test_a_test_of_values_that_decides_nothing_is_repeated_once_for_longer(tmp_p
 
 
 def test_a_value_that_crashes_a_healthy_replica_becomes_a_finding(tmp_path):
-    search, crash = search_of(describe(tmp_path)), replace(LOST, anomalies=["replica crashed"])
+    search, crash = after_first_pass(describe(tmp_path), untried=""), replace(LOST, anomalies=["replica crashed"])
+    search.plans[0].learned.values.clear()
     acceptance = learn_acceptance([], has_failed=True)
-    play(search, lambda case: crash if "value_kinds" in case.workload.options else VALID, OPENING + 4, acceptance)
-    verdicts = [run.verdict for run in search.state.runs if run.purpose != "repetition"]
-    assert verdicts == ["valid"] * OPENING + ["violation"] + ["valid"] * 2
-
-
-def test_the_long_outage_and_the_values_come_early_whichever_faults_are_allowed(tmp_path):
-    outage, _, restarts, *_ = first_pass(search_of(describe(tmp_path), faults="kill"))
-    assert faults_of(outage)[0][1].for_seconds >= 20
-    assert "64-kib" in restarts.workload.options["value_kinds"]
+    play(search, lambda case: crash if "value_kinds" in case.workload.options else VALID, 1, acceptance)
+    assert [finding.anomalies for finding in search.state.findings] == [["replica crashed"]]
 
 
 def test_a_stated_fault_keeps_its_own_options(tmp_path):
@@ -130,8 +124,10 @@ def test_a_pattern_without_a_verdict_is_tried_once_more_with_the_first_workload(
         trial.words for trial in planned if trial.choice.workload == "set" and patterns.count(trial.words) == 1
     )
     unknown = replace(VALID, verdict="unknown")
-    done = play(search, lambda case: unknown if case.nemesis.name.startswith(pattern) else VALID, len(planned))
-    (_, first), (trial, second) = [(trial, case) for trial, case in done if trial.words == pattern]
+    done = play(search, lambda case: unknown if case.nemesis.name.startswith(pattern) else VALID, 2 * len(planned))
+    (_, first), (trial, second) = [
+        (trial, case) for trial, case in done if trial.words == pattern and trial.is_first_pass
+    ]
     assert (first.workload.name, second.workload.name, second.workload.options["cas"]) == ("set", "register", 0)
     assert fit_choice(trial.choice, search.plans[0].subject) == trial.choice
 

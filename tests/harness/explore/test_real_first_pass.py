@@ -17,7 +17,6 @@ from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.resume import STATE, find_resumption, fit_choice
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from tests.harness.explore.test_real_search import (  # noqa: F401
-    DUMP,
     LOST,
     OPENING,
     POSSIBLE_PATTERNS,
@@ -27,6 +26,7 @@ from tests.harness.explore.test_real_search import (  # noqa: F401
     describe,
     play,
     search_of,
+    single_episodes,
 )
 from tests.support.search_runs import subjects_of
 
@@ -39,11 +39,10 @@ survives: [restart: {signal: INT}, upgrade: {to: {size: 2}}, script: {inject: to
 
 
 def test_after_the_opening_a_finding_gets_every_fourth_run_of_the_first_pass(tmp_path):
-    search, outcomes = search_of(describe(tmp_path)), iter([replace(LOST, trigger_events={DUMP: 5})])
-    purposes = [trial.purpose for trial, _ in play(search, lambda case: next(outcomes, VALID), PATTERN_COUNT + 5)]
+    search, outcomes = search_of(describe(tmp_path)), iter([LOST])
+    purposes = [trial.purpose for trial, _ in play(search, lambda case: next(outcomes, VALID), 2 * PATTERN_COUNT)]
     repetitions = [number for number, purpose in enumerate(purposes) if purpose == "repetition"]
-    assert repetitions == [OPENING - 1 + 4 * turn for turn in range(4)]
-    assert [number for number, purpose in enumerate(purposes) if purpose == "moment"] == [OPENING]
+    assert repetitions == [OPENING + 4 * turn for turn in range(4)]
     assert not search.patterns.untried_patterns()
 
 
@@ -56,17 +55,20 @@ def test_the_only_fault_of_a_rare_finding_is_removed_once(tmp_path):
 
 def test_the_estimate_uses_the_measured_overhead(tmp_path):
     search, budget = search_of(describe(tmp_path)), ExplorationBudget(minutes=10)
-    assert estimate_first_pass(search, ExplorationBudget(minutes=PATTERN_COUNT))[:2] == (PATTERN_COUNT, PATTERN_COUNT)
+    assert estimate_first_pass(search, ExplorationBudget(minutes=2 * PATTERN_COUNT))[:2] == (
+        PATTERN_COUNT,
+        PATTERN_COUNT,
+    )
     assert estimate_first_pass(search, ExplorationBudget(runs=3))[:2] == (PATTERN_COUNT, 3)
     play(search, lambda case: replace(VALID, overhead_seconds=110), 1)
-    assert estimate_first_pass(search, budget)[:2] == (PATTERN_COUNT - 1, 4)
+    assert estimate_first_pass(search, budget)[:2] == (PATTERN_COUNT - 1, 5)
 
 
 @pytest.mark.parametrize(("clusters", "fits"), [(1, False), (4, True)])
 def test_the_estimate_says_if_the_patterns_do_not_fit(tmp_path, clusters, fits):
     out = Console(width=200)
     with out.capture() as printed:
-        print_estimate(out, search_of(describe(tmp_path)), ExplorationBudget(minutes=4), clusters)
+        print_estimate(out, search_of(describe(tmp_path)), ExplorationBudget(minutes=5), clusters)
     assert f"for {PATTERN_COUNT} untried" in printed.get()
     assert ("the budget allows" not in printed.get()) == fits
 
@@ -132,26 +134,11 @@ def test_stated_keys_and_times_keep_their_meaning(tmp_path):
         assert not (case.skip_idle_time or case.clients.dedicated_readers or "mixed_keys" in case.workload.options)
 
 
-@pytest.mark.parametrize("misses", [0, 1, 2])
-def test_a_pattern_that_could_not_show_a_stale_read_is_repeated_once(tmp_path, misses):
-    search = search_of(describe(tmp_path))
-    pattern = "the leader is paused"
-    outcomes = iter([replace(VALID, missed_chance="missed")] * misses)
-    done = play(search, lambda case: next(outcomes, VALID) if case.nemesis.name == pattern else VALID, 8)
-    assert len({case.seed for trial, case in done if trial.words == pattern}) == (2 if misses else 1)
-
-
 @pytest.mark.parametrize(("reason", "runs"), [("faults", 2), ("untracked", 1)])
 def test_a_pattern_is_not_repeated_because_of_an_untracked_file(tmp_path, reason, runs):
     pattern, doubt = "the leader is paused", replace(VALID, verdict="unknown", set_aside=reason)
     done = play(search_of(describe(tmp_path)), lambda case: doubt if case.nemesis.name == pattern else VALID, 8)
     assert sum(trial.words == pattern for trial, _ in done) == runs
-
-
-def test_no_pattern_is_repeated_for_a_stale_read_that_is_known(tmp_path):
-    outcomes = iter([replace(LOST, anomalies=["stale read"])])
-    done = play(search_of(describe(tmp_path)), lambda case: next(outcomes, replace(VALID, missed_chance="missed")), 4)
-    assert len({trial.words for trial, _ in done}) == 4
 
 
 def test_each_kind_of_fault_has_a_run_before_a_pattern_is_repeated(tmp_path):

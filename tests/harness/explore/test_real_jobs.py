@@ -82,7 +82,7 @@ def test_what_load_could_explain_counts_only_if_it_recurs_alone(
 def test_runs_that_end_in_any_order_are_not_handed_out_twice(tmp_path):
     search = search_of(describe(tmp_path))
     started = []
-    rounds = len(search.patterns.first_pass()) // 3 + 4
+    rounds = len(search.patterns.first_pass()) // 2
     for _ in range(rounds):
         running = []
         while len(running) < 3 and (trial := search.next_trial(running)):
@@ -105,7 +105,6 @@ def test_a_stall_that_was_not_repeated_leaves_the_verdict_unknown_and_is_resumed
     search.record(search.next_trial([stalled]), VALID)
     search.record(stalled, search.confirmations.discount(stalled, STALL))
     assert search.outcome().verdict == "unknown"
-    search.patterns.give_back(search.confirmations.pending)
     assert Search([search.plans[0].subject], search.state).next_trial() == stalled
 
 

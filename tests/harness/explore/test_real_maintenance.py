@@ -7,7 +7,12 @@ import pytest
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.candidates import smaller_versions
 from rashomon.harness.explore.real.resume import fit_choice
-from tests.harness.explore.test_real_search import can_lose_power, describe, search_of  # noqa: F401
+from tests.harness.explore.test_real_search import (  # noqa: F401
+    can_lose_power,
+    describe,
+    random_choices,
+    search_of,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -19,7 +24,7 @@ def test_maintenance_begins_after_the_opening_and_is_saved_and_reduced(tmp_path)
     runs = [run for run in plan.first_pass(["register"]) if run.choice.has_maintenance]
     assert "a follower needs a snapshot" in [run.pattern for run in runs]
     assert not any(run.is_opening for run in runs)
-    assert {plan.generate("register", number).choice.has_maintenance for number in range(12)} == {True, False}
+    assert {choice.has_maintenance for choice in random_choices(plan, 12)} == {True, False}
     choice = runs[0].choice
     reduced = dict(smaller_versions(choice))["without maintenance"]
     assert not plan.subject.case(reduced).maintenance
@@ -30,14 +35,13 @@ def test_maintenance_begins_after_the_opening_and_is_saved_and_reduced(tmp_path)
 def test_the_campaign_decides(tmp_path):
     path = describe(tmp_path, leader=KEYS)
     (plan,) = search_of(path, systems={path.name: {"size": 1}}, maintenance=False).plans
-    for number in range(8):
-        case = plan.subject.case(plan.generate("register", number).choice)
+    for case in map(plan.subject.case, random_choices(plan, 8)):
         assert (case.maintenance, case.system.options) == (False, {"size": 1})
 
 
 def test_a_run_with_limits_is_unchanged(tmp_path):
     (plan,) = search_of(describe(tmp_path, leader=KEYS), faults="kill", require={"failover_seconds": 3}).plans
-    case = plan.subject.case(plan.generate("register", 0).choice)
+    case = plan.subject.case(*random_choices(plan, 1))
     assert (case.maintenance, case.system.options) == (False, {"size": 1})
 
 

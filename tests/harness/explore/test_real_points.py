@@ -19,7 +19,15 @@ from rashomon.harness.explore.real.resume import fit_choice
 from rashomon.harness.explore.real.state import EarlierFinding, SearchState
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.point_coverage import PointCoverage
-from tests.harness.explore.test_real_search import DUMP, LOST, VALID, describe, play, search_of
+from tests.harness.explore.test_real_search import (  # noqa: F401
+    LOST,
+    OPENING,
+    VALID,
+    describe,
+    play,
+    search_of,
+    single_episodes,
+)
 from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow
@@ -42,7 +50,8 @@ def store(is_damaged=lambda case, points: False, points=POINTS):
         injections = [RecordedInjection(number, "kill", number, held=held) for number, held in enumerate(crashes)]
         return replace(
             LOST if is_damaged(case, {held.point for held in crashes}) else VALID,
-            trigger_events={DUMP: 5},
+            has_changed_files=True,
+            injections=100,
             points=PointCoverage.of([], crashes),
             suspects={0: suspects_of([Finding("linearizable", "lost write", "gone")], injections)},
         )
@@ -50,14 +59,13 @@ def store(is_damaged=lambda case, points: False, points=POINTS):
     return outcome_of
 
 
-def test_points_replace_file_triggers_and_leave_most_of_the_time_to_the_patterns(tmp_path):
+def test_points_leave_most_of_the_time_to_the_patterns(tmp_path):
     search = search_of(describe(tmp_path))
     many = sorted(f"{verb} {letter}" for verb in ("write", "sync", "delete") for letter in "abcdefghijklmnop")
-    done = play(search, store(points=many), 30)
+    done = play(search, store(points=many), 38)
     seconds = Counter()
     for trial, case in done:
         seconds[trial.purpose] += case.duration_seconds
-    assert "moment" not in seconds
     assert 0.1 < seconds["points"] / seconds.total() < 0.45
     runs = [(trial, case) for trial, case in done if trial.purpose == "points"]
     names = [name for name, run in POINT_RUNS.items() if not (run.has_ballast or run.state)]
@@ -94,10 +102,7 @@ def test_after_a_finding_on_a_single_replica_the_clusters_come_next(tmp_path):
 
 def test_the_opening_ends_before_the_point_of_a_finding_is_isolated(tmp_path):
     done = play(search_of(describe(tmp_path)), store(lambda case, points: points), 14)
-    phases = [trial.phase for trial, _ in done]
-    first = [trial.purpose for trial, _ in done].index("point isolation")
-    assert {*phases[:first]} == {"opening"}
-    assert "opening" not in phases[first:]
+    assert [trial.purpose for trial, _ in done][OPENING : OPENING + 2] == ["points", "point isolation"]
 
 
 def test_no_point_is_named_if_kills_on_a_timer_do_the_same_damage(tmp_path):
@@ -109,16 +114,6 @@ def test_no_point_is_named_if_kills_on_a_timer_do_the_same_damage(tmp_path):
     assert "trigger" not in finding.best.choice.faults[0]["kill"]
 
 
-@pytest.mark.parametrize(("failover_seconds", "has_to_wait"), [(1.0, False), (11.0, True)])
-def test_kills_on_a_timer_follow_the_patterns_if_each_costs_a_slow_election(tmp_path, failover_seconds, has_to_wait):
-    search = search_of(describe(tmp_path))
-    search.plans[0].learned.failover_seconds = failover_seconds
-    system = store(lambda case, points: points)
-    while "timer" not in play(search, system, 1)[0][1].case:
-        assert len(search.state.runs) < 100
-    assert bool(search.patterns.untried_patterns()) != has_to_wait
-
-
 def test_a_finding_that_never_recurs_names_no_point(tmp_path):
     search = search_of(describe(tmp_path))
     done = play(search, store(lambda case, points: points and not search.state.findings), 40)
@@ -128,18 +123,17 @@ def test_a_finding_that_never_recurs_names_no_point(tmp_path):
     )
 
 
-def test_file_triggers_remain_where_no_point_is_seen(tmp_path):
+def test_the_runs_at_points_end_if_no_point_is_seen(tmp_path):
     search = search_of(describe(tmp_path))
     purposes = Counter(trial.purpose for trial, _ in play(search, store(points=[]), 35))
     assert purposes["points"] == 2
-    assert purposes["moment"]
 
 
 def test_a_machine_without_points_gives_one_reason(tmp_path, monkeypatch):
     monkeypatch.setattr(capabilities, "why_no_disk_errors", lambda: "the kernel is too old")
     search = search_of(describe(tmp_path))
     assert search.points.why_unavailable(0).endswith("crash points are unavailable, because the kernel is too old")
-    assert {trial.purpose for trial, _ in play(search, store(), 12)} == {"shape", "moment"}
+    assert {trial.purpose for trial, _ in play(search, store(), 12)} == {"shape"}
 
 
 @pytest.mark.parametrize("campaign", [{"faults": "partition"}, {"explore": {"triggers": {}}}])
@@ -153,7 +147,7 @@ def test_no_point_is_named_if_the_run_with_a_timer_proves_nothing(tmp_path):
     search = search_of(describe(tmp_path))
     system = store(lambda case, points: points)
     undecided = replace(VALID, verdict="unknown")
-    done = play(search, lambda case: undecided if "timer" in case.case else system(case), 13)
+    done = play(search, lambda case: undecided if "timer" in case.case else system(case), OPENING + 3)
     assert [case.nemesis.name for trial, case in done if trial.examines_finding] == ["kill on a timer"] * 2
     assert not search.state.findings[0].confirmed_crashes
 

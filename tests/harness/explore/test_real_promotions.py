@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from itertools import takewhile
+
 import pytest
 
+from rashomon.harness.explore.real.estimate import predict_trials
 from rashomon.harness.explore.real.playbook import PROMOTIONS
-from rashomon.harness.explore.real.stages import has_plain_schedule
-from rashomon.harness.explore.real.trials import Trial
 from tests.harness.explore.test_real_search import can_lose_power, describe, search_of  # noqa: F401
 
 pytestmark = pytest.mark.slow
@@ -21,7 +22,15 @@ def test_the_search_begins_with_a_promotion_and_most_crashes_have_none(tmp_path)
     assert promoting[0] is runs[0]
     assert [run.pattern for run in promoting] == list(PROMOTIONS)
     assert sum("crash" in run.choice.fault_kinds for run in runs) > 2 * len(promoting)
-    assert not any(has_plain_schedule(Trial("shape", 0, run.choice, run.pattern)) for run in promoting)
+
+
+def test_a_promotion_has_its_own_cluster(tmp_path):
+    trials = takewhile(
+        lambda trial: trial.phase != "random episodes", predict_trials(search_of(describe(tmp_path, leader=KEYS)))
+    )
+    promoting = [trial.choice for trial in trials if "promotion" in trial.choice.fault_kinds]
+    assert len(promoting) == len(PROMOTIONS)
+    assert not any(choice.episodes for choice in promoting)
 
 
 @pytest.mark.parametrize("event", ["a follower was isolated", "the leader was restarted"])

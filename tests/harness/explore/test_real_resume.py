@@ -21,7 +21,14 @@ from rashomon.harness.explore.real.resume import fit_choice
 from rashomon.harness.explore.real.state import Version
 from rashomon.harness.explore.saved_searches import digest_file, digest_settings
 from rashomon.harness.files import locked
-from tests.harness.explore.test_real_search import LOST, VALID, can_lose_power, describe, search_of  # noqa: F401
+from tests.harness.explore.test_real_search import (  # noqa: F401
+    LOST,
+    VALID,
+    can_lose_power,
+    describe,
+    random_choices,
+    search_of,
+)
 from tests.support.search_runs import subjects_of
 
 pytestmark = pytest.mark.slow
@@ -69,7 +76,7 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     moved = failed.choice
     trials, document, output = explore(LOST, "--runs", "7")
     purposes = [trial.purpose for trial in trials if trial.purpose != "values"]
-    assert purposes == ["regression", "shape", "repetition", *["shape"] * 3, "repetition"]
+    assert purposes == snapshot(["regression", "repetition", "shape", "isolation", "shape", "repetition", "repetition"])
     assert trials[0].choice == moved
     assert document["format"] == 1
     assert document["findings"][0]["best"]["entry"]["systems"] == str(Path("mine.yaml").resolve())
@@ -84,8 +91,8 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     assert "serve.sh has changed" in output and output.count("no longer counts") == 2
     assert (document["exit_code"], document["findings"]) == (0, [])
     trials, document, output = explore(VALID, "--runs", "4")
-    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["regression"] * 3, "shape"]
-    assert "resuming after 14 runs" in output and "Seeds that failed before: 3 valid" in output
+    assert [trial.purpose for trial in trials if trial.purpose != "values"] == [*["regression"] * 2, *["shape"] * 2]
+    assert "resuming after 14 runs" in output and "Seeds that failed before: 2 valid" in output
     assert (document["exit_code"], document["findings"]) == (0, [])
     assert [trial.purpose for trial in explore(VALID, "--seed", "1")[0]] == ["shape"]
 
@@ -138,9 +145,9 @@ def test_a_new_seed_dismisses_the_earlier_findings_for_good(explore):
 def test_the_end_of_the_budget_repeats_the_findings_even_in_the_first_pass(explore):
     Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\n")
     stale = replace(LOST, anomalies=["stale read"])
-    trials, document, _ = explore(stale, "--runs", "13")
-    assert [trial.purpose for trial in trials if trial.purpose != "values"][-3:] == ["repetition"] * 3
-    assert document["findings"][0]["best"]["tried"] == 3
+    trials, document, _ = explore(stale, "--runs", "10")
+    assert [trial.purpose for trial in trials if trial.purpose != "values"][-2:] == ["repetition"] * 2
+    assert document["findings"][0]["best"]["tried"] == 4
 
 
 def test_a_search_of_some_cases_does_not_clear_the_findings_of_the_others(explore):
@@ -279,7 +286,7 @@ def test_a_state_from_someone_else_runs_only_the_own_campaign(explore, change):
 )
 def test_rebuilding_does_not_change_the_runs_of_a_search(tmp_path, campaign):
     search = search_of(describe(tmp_path), **campaign)
-    for choice in (search.patterns.randomized(number).choice for number in range(12)):
+    for choice in random_choices(search.plans[0], 12):
         for version in (choice, *(smaller for _, smaller in smaller_versions(choice))):
             saved = Version.model_validate_json(Version(choice=version).model_dump_json()).choice
             rebuilt = fit_choice(saved, search.plans[0].subject)

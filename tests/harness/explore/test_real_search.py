@@ -5,27 +5,25 @@ from __future__ import annotations
 import json
 from collections import Counter
 from dataclasses import replace
-from pathlib import Path, PurePath
-from types import SimpleNamespace
+from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.cli.explore import explore_command
-from rashomon.faults.services import ServiceMap
 from rashomon.harness.campaign.load import load_campaign, names_external_system
-from rashomon.harness.engine.watched_triggers import contains
 from rashomon.harness.errors import BadInput, SearchUnavailable
 from rashomon.harness.explore.real import point_search
 from rashomon.harness.explore.real.candidates import smaller_versions
+from rashomon.harness.explore.real.episodes import joined
+from rashomon.harness.explore.real.pattern_search import randomized_run
+from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.resume import campaign_path, find_resumption, new_state, save_state
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import REPETITIONS
 from rashomon.harness.explore.real.trials import RunOutcome
-from rashomon.harness.explore.real.trigger_events import TriggerEventCounter, file_pattern, line_pattern
-from rashomon.secrets.redact import reread_environment
 from tests.support.search_runs import subjects_of
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks
@@ -33,10 +31,8 @@ from tests.support.wired import require_networks
 pytestmark = pytest.mark.slow
 
 ARGUMENTS = {"write": ", value", "append": ", value", "add": ", value", "enqueue": ", value", "remove": ", value"}
-DUMP = (("file", "dump"), ("is", "replaced"))
-JOURNAL = (("file", "journal"), ("is", "written"))
-# Two runs isolate the leader. Then come one for each other kind of fault, three outages of one replica, and a long outage.
-OPENING = 10
+OPENING = 5
+"""The patterns for a partition, a crash, a power loss, a pause and a clean stop."""
 NEEDS_OTHER_SYSTEM = {"replace", "message-loss", "reorder", "duplicate"}
 POSSIBLE_PATTERNS = {name for name, pattern in PATTERNS.items() if NEEDS_OTHER_SYSTEM.isdisjoint(pattern.faults)}
 VALID = RunOutcome("valid", "fine", "folder", faults_took_effect=True)
@@ -48,6 +44,12 @@ def can_lose_power(monkeypatch):
     require_networks()
     monkeypatch.setattr("rashomon.harness.clusters.capabilities.why_no_disk_errors", lambda: None)
     monkeypatch.setattr(point_search, "point_run", lambda *arguments: None)  # see test_real_points.py
+
+
+@pytest.fixture(autouse=True)
+def single_episodes(monkeypatch):
+    """Give each pattern its own run, so that a test can choose its outcome. Import this fixture to use it."""
+    monkeypatch.setattr(Plan, "run_seconds", 0)
 
 
 def describe(directory, methods="read write role", leader="leader_role: leader\n"):
@@ -69,9 +71,15 @@ def search_of(path: Path, seed=1, **campaign):
     return Search(subjects, new_state(subjects, seed))
 
 
-def after_first_pass(path: Path):
+def random_choices(plan, count):
+    return [randomized_run(plan, list(plan.subject.workloads), number).choice for number in range(count)]
+
+
+def after_first_pass(path: Path, untried="the leader is isolated"):
+    """Return a search in which only one pattern is left."""
     search = search_of(path)
-    search.state.runs_by_shape = Counter(trial.pattern_key for trial in search.patterns.first_pass())
+    trials = search.patterns.first_pass()
+    search.state.runs_by_shape = Counter(trial.pattern_key for trial in trials if trial.words != untried)
     search.plans[0].learned.values = {
         workload: {"unicode": "refused"} for workload in search.plans[0].subject.workloads
     }
@@ -95,31 +103,11 @@ def faults_of(case):
     return [(stream, choice) for stream in case.nemesis.streams for choice in stream.choices]
 
 
-def test_every_pattern_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path):
-    path = describe(tmp_path)
-    done = play(after_first_pass(path), lambda case: VALID, 3 * len(POSSIBLE_PATTERNS))
-    paces = {(trial.words, case.clients.concurrency) for trial, case in done}
-    fixed = {pattern for pattern in POSSIBLE_PATTERNS if PATTERNS[pattern].once_for_seconds} | {"all lose power"}
-    assert {pattern for pattern, _ in paces} == POSSIBLE_PATTERNS
-    assert paces >= {(pattern, clients) for pattern in POSSIBLE_PATTERNS - fixed for clients in (10, 100)}
-    assert len(paces) == 2 * len(POSSIBLE_PATTERNS) - len(fixed)
-    assert [search_of(path).patterns.randomized(draw) for draw in (1, 2)] == [trial for trial, _ in done[1:3]]
-    assert search_of(path, seed=2).patterns.randomized(1) != done[1][0]
-    for _, case in done:
-        assert all(
-            at + choice.for_seconds < case.duration_seconds
-            for stream, choice in faults_of(case)
-            for at in stream.at_seconds
-        )
-
-
 def test_without_a_leader_any_replica_is_hit_and_without_interception_no_power_fails(tmp_path, monkeypatch):
     monkeypatch.setattr("rashomon.harness.clusters.capabilities.why_no_disk_errors", lambda: "the kernel is too old")
     search = search_of(describe(tmp_path, "read write", leader=""))
     assert "the kernel is too old" in search.plans[0].reason_by_skipped_pattern["all lose power"]
-    assert search.subjects[0].case(search.patterns.randomized(0).choice).nemesis.name == snapshot(
-        "a replica is isolated"
-    )
+    assert search.case_of(search.next_trial()).nemesis.name == snapshot("a replica is isolated")
 
 
 def test_settings_of_the_campaign_are_not_randomized(tmp_path):
@@ -134,8 +122,7 @@ def test_settings_of_the_campaign_are_not_randomized(tmp_path):
         "duration_seconds": 12,
         "explore": {"options": {"size": [3, 4]}},
     }
-    trigger_events = RunOutcome("valid", "", "", trigger_events={DUMP: 5})
-    cases = [case for _, case in play(search_of(describe(tmp_path), **stated), lambda case: trigger_events, 24)]
+    cases = [case for _, case in play(search_of(describe(tmp_path), **stated), lambda case: VALID, 24)]
     assert {
         (case.replicas, case.clients.concurrency, case.workload.options["processes_per_key"]) for case in cases
     } == {(5, 7, 2)}
@@ -147,15 +134,13 @@ def test_settings_of_the_campaign_are_not_randomized(tmp_path):
         fault_options == {"target": "follower", "power": False} for fault, fault_options in options if fault == "kill"
     )
     assert {fault_options["block"] for fault, fault_options in options if fault == "partition"} == {"refuse"}
-    assert any(stream.trigger for case in cases for stream in case.nemesis.streams)
 
 
 @pytest.mark.smoke
 def test_no_more_replicas_fail_and_none_for_longer_than_the_campaign_says(tmp_path):
     faults = [{"kill": {"target": "one", "for_seconds": 0.3}}, {"pause": {"for_seconds": 1}}]
-    trigger_events = RunOutcome("valid", "", "", trigger_events={DUMP: 5})
-    done = play(search_of(describe(tmp_path), faults=faults), lambda case: trigger_events, 8)
-    assert "moment" in {trial.purpose for trial, _ in done}
+    done = play(search_of(describe(tmp_path), faults=faults), lambda case: VALID, 20)
+    assert "random episodes" in {trial.words for trial, _ in done}
     for _, case in done:
         ((fault, seconds),) = {(choice.fault, choice.for_seconds) for _, choice in faults_of(case)}
         assert (case.replicas, seconds) == (3, {"kill": 0.3, "pause": 1}[fault])
@@ -184,18 +169,6 @@ def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path)
     assert search.state.findings[0].reduction.rejected == []
 
 
-def test_a_single_replica_waits_only_once_for_files_that_it_never_changes(tmp_path):
-    of_several = [(("file", name), ("is", "replaced")) for name in ("vote", "peers", "term")]
-
-    def system(case):
-        return RunOutcome(
-            "valid", "fine", "folder", trigger_events=dict.fromkeys([JOURNAL, *of_several * (case.replicas > 1)], 5)
-        )
-
-    alone = [case for _, case in play(after_first_pass(describe(tmp_path)), system, 12) if case.replicas == 1]
-    assert [case.nemesis.streams[0].trigger.file for case in alone] == ["vote", "journal"]
-
-
 def test_each_system_needs_valid_runs(tmp_path):
     path = describe(tmp_path)
     search = search_of(path, systems=[path.name, {path.name: {"size": 2}}])
@@ -217,7 +190,7 @@ def test_only_selects_workloads_and_faults_of_a_campaign_of_any_name(tmp_path):
     arguments = [str(tmp_path / "my plän.yaml"), "--dry-run", "--only", "log, kill"]
     printed = CliRunner().invoke(explore_command, arguments, catch_exceptions=False).output
     assert printed.startswith("# run 1: opening\n")
-    assert "---\n# run 8: long search\n" in printed
+    assert ": patterns\n" in printed
     assert "kill" in printed
     assert "register" not in printed
     assert "partition" not in printed
@@ -257,7 +230,7 @@ def test_a_workload_that_proves_nothing_makes_the_search_unknown_also_when_it_is
     search.state.set_aside_earlier_doubts()
     assert search.outcome().exit_code == 2
     assert search.outcome().tallies[0].reason == snapshot(
-        "the only run with the workload queue proved nothing; run 11: no enqueue succeeded"
+        "the only run with the workload queue proved nothing; run 6: no enqueue succeeded"
     )
 
 
@@ -284,7 +257,7 @@ def test_a_finding_is_repeated_and_reduced_to_a_campaign(tmp_path):
     (finding,) = search.state.findings
     assert finding.is_reduced
     assert finding.runs > 1
-    assert finding.changes == [snapshot("half as long"), snapshot("half as long"), "33 clients", "11 clients"]
+    assert finding.changes == [snapshot("half as long"), snapshot("half as long"), "10 clients"]
     save_state(tmp_path, search.state, search.subjects)
     cases = load_campaign(campaign_path(tmp_path, 0))
     assert len(cases) == REPETITIONS
@@ -308,38 +281,9 @@ def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
     assert search.state.findings[0].reduction.rejected == ["without partition"]
 
 
-def test_rare_trigger_events_come_first_and_files_alternate_with_log_lines(tmp_path):
-    line, once = (("log", "snapshot written"),), (("file", "tmp-xyz"), ("is", "replaced"))
-    seen = iter([RunOutcome("valid", "", "", trigger_events={JOURNAL: 900, DUMP: 3, line: 3, once: 1})])
-    search = after_first_pass(describe(tmp_path))
-    done = play(search, lambda case: next(seen, VALID), 40)
-    assert [trial.purpose for trial, _ in done[:4]] == ["shape", "moment"] * 2
-    tried = [case for trial, case in done if trial.purpose == "moment"]
-    assert [case.nemesis.name for case in tried[:3]] == [
-        snapshot("the only replica is killed when dump is replaced"),
-        snapshot('killed when a replica logs "snapshot written"'),
-        snapshot("the only replica is killed when journal is written"),
-    ]
-    assert (tried[0].replicas, len(faults_of(tried[0]))) == (1, 1)
-    assert (tried[1].replicas, len(faults_of(tried[1]))) == (3, 2)
-    assert len(tried) == len({case.case for case in tried}) == 5 + 5 + 4
-
-
-def test_a_line_is_awaited_only_with_faults_that_have_no_finding(tmp_path):
-    trigger_events = {(("log", "lost the lead"),): 3}
-    search = after_first_pass(describe(tmp_path))
-    shown = iter([RunOutcome("violation", "", "", ["lost write"], trigger_events), *[VALID] * REPETITIONS])
-    done = play(
-        search, lambda case: next(shown, RunOutcome("valid", "", "", trigger_events=trigger_events)), REPETITIONS + 3
-    )
-    assert [trial.purpose for trial, _ in done[-2:]] == ["shape", "moment"]
-    pattern, triggered = ([(stream.at_seconds, choice) for stream, choice in faults_of(case)] for _, case in done[-2:])
-    assert triggered[:-1] == pattern
-
-
 def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     def system(case):
-        return LOST if case.seed % 3 else RunOutcome("valid", "", "", trigger_events={DUMP: 2})
+        return LOST if case.seed % 3 else VALID
 
     path, directory = describe(tmp_path), tmp_path / "results/mine/1-explore"
     whole = play(search_of(path), system, 16)
@@ -359,69 +303,15 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
 
 def test_all_smaller_versions_are_campaigns(tmp_path):
     search = search_of(describe(tmp_path))
-    choices = [search.patterns.randomized(draw).choice for draw in range(12)]
+    choices = random_choices(search.plans[0], 24)
+    choices.append(joined(*choices[:2]))
+    choices.append(choices[0].with_faults("twice", [{"pause": {"at_seconds": [1, 3], "for_seconds": 1}}]))
     changes = Counter()
     for choice in choices:
         for change, smaller in smaller_versions(choice):
             assert search.subjects[0].case(smaller) != search.subjects[0].case(choice)
             changes[change.split()[0]] += 1
-    assert {"without", "each", "half", "3", "10", "33"} == set(changes)
-
-
-@pytest.mark.parametrize(
-    ("line", "pattern"),
-    [
-        ("2026-03-01 10:00:02 INFO wrote snapshot 4711 in 12ms", "INFO wrote snapshot * in"),
-        ('{"level":"info","ts":"2026-03-01T10:00:02Z","msg":"saved snapshot","index":7}', "saved snapshot"),
-        ("\x1b[32m12:00:01 8e9e05c52164694d became leader at term 3\x1b[0m", "became leader at term"),
-        ("connected with password hunter-two-b", "connected with password"),
-        ("1 2 3 ok", None),
-        ("GET /kv/rashomon-probe", None),
-        ('  File "app.py", line 3, in append', None),
-    ],
-)
-def test_a_line_becomes_a_pattern_that_finds_it(line, pattern, monkeypatch, request):
-    monkeypatch.setenv("MY_PASSWORD", "hunter-two-b")
-    reread_environment()
-    assert line_pattern(line) == pattern
-    assert pattern is None or contains(line, pattern)
-
-
-def test_no_trigger_is_learned_from_the_log_of_a_projects_own_proxy(tmp_path):
-    line_by_container = {"n1": "copied an entry", "db": "wrote a checkpoint", "toxiproxy": "Accepted client"}
-    for name in line_by_container:
-        (tmp_path / name).touch()
-    cluster = SimpleNamespace(
-        replicas=("n1",),
-        services=ServiceMap(others=("db", "toxiproxy")),
-        network=SimpleNamespace(own_proxy_containers={"toxiproxy"}),
-        host=SimpleNamespace(log_file=tmp_path.joinpath),
-        system=SimpleNamespace(has_local_files=False),
-    )
-    counter = TriggerEventCounter()
-    task = counter.observe(cluster)
-    next(task)
-    for name, line in line_by_container.items():
-        (tmp_path / name).write_text(f"{line}\n")
-    task.send(False)
-    task.close()
-    assert set(counter.counts) == {(("log", "copied an entry"),), (("log", "wrote a checkpoint"),)}
-
-
-@pytest.mark.parametrize(
-    ("path", "pattern"),
-    [
-        ("wal/00a1-07.wal", "wal/*-*.wal"),
-        ("dump", "dump"),
-        ("data/test/rashomon-probe/xl.meta", None),
-        ("t-1c3e468f-fb0e-4873-aecd-09c773a8f55d.wt", "t-*.wt"),
-        ("a[b?.log", "a*b*.log"),
-        ("\udcff", None),
-    ],
-)
-def test_a_file_becomes_a_pattern_that_finds_it(path, pattern):
-    assert file_pattern(path) == pattern
-    assert pattern is None or PurePath(path).match(pattern)
+    assert {"the", "without", "each", "half", "2", "3", "4", "10", "33"} == set(changes)
 
 
 def test_the_command_takes_a_description_a_built_in_system_or_a_campaign(tmp_path):

@@ -11,7 +11,7 @@ from rashomon.cli.output.real_progress import describe_finding
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER, RESULTS_CORRECT, WRITES_KEPT
 from rashomon.harness.crash_points import HeldCall
-from rashomon.harness.explore.real.choice import Stage
+from rashomon.harness.explore.real.choice import Episode
 from rashomon.harness.explore.real.state import (
     EarlierFinding,
     RealFinding,
@@ -211,9 +211,9 @@ def test_a_pending_earlier_finding_is_a_violation_of_its_system():
 
 
 def test_a_run_with_one_of_the_fault_patterns_is_not_hidden():
-    choice = replace(CHOICE, stages=[Stage("all are restarted", 5), Stage("the leader is killed", 11)])
+    choice = replace(CHOICE, episodes=[Episode("all are restarted", 5), Episode("the leader is killed", 11)])
     assert finding(choice=choice, reduction=Reduction(tried=1)).reproduction == snapshot(
-        "1 run with only one of its fault patterns did not reproduce it; the whole run has not been repeated yet"
+        "1 run with only some of its episodes did not reproduce it; the whole run has not been repeated yet"
     )
 
 

@@ -69,7 +69,7 @@ def outcome_of(trial, anomalies, suspect=None):
         )
         for name in anomalies
     }
-    return RunOutcome("violation" if found else "valid", "", trial.purpose, anomalies, {}, None, EXCHANGES, found)
+    return RunOutcome("violation" if found else "valid", "", trial.purpose, anomalies, False, None, EXCHANGES, found)
 
 
 def play(search, system, suspect=None, runs=30):
@@ -157,7 +157,7 @@ def test_the_client_is_checked_with_as_many_replicas_as_the_search_uses(tmp_path
 @pytest.mark.slow
 def test_a_milder_anomaly_does_not_stand_in_for_a_lost_write(tmp_path):
     search = search_of(tmp_path)
-    trial = search.patterns.randomized(0)
+    trial = search.patterns.first_pass()[0]
     search.record(trial, RunOutcome("violation", "lost", "run", ["stale read", "lost write"]))
     finding = search.state.findings[0]
     assert not count_attempt(finding.best, finding, trial, RunOutcome("violation", "stale", "run", ["stale read"]))
@@ -332,7 +332,7 @@ def test_the_watched_request_decides_the_fault_patterns_of_an_application(
     assert "leader" not in " ".join(map(plan.describe, plan.pattern_names))
     faults = [item for trial in search.patterns.first_pass() for item in trial.choice.faults]
     isolated = {item["partition"]["target"] for item in faults if "partition" in item}
-    assert isolated == ({"store", "one"} if do_replicas_talk else {"store"})
+    assert isolated == ({"store", "one", "n1", "n2"} if do_replicas_talk else {"store"})
 
 
 def test_steps_in_words() -> None:

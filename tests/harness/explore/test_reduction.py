@@ -75,7 +75,7 @@ def isolating(suspects=([A], [B], [A, B, C]), choice=AT_ANY_POINT, keys=(), cras
 
 def advance(search, outcome):
     """Record the outcome for the next run, and return that run's choice."""
-    (trial,) = search.point_isolations()
+    (trial,) = search.isolations()
     assert (trial.purpose, trial.subject, trial.number) == ("point isolation", 0, 1)
     search.record(trial, outcome)
     return trial.choice
@@ -99,7 +99,7 @@ def test_no_point_is_blamed_if_a_timer_does_the_same_damage():
     assert (choice.points, choice.seconds, choice.seed) == ([], RUN_SECONDS, 101)
     assert (finding.best.choice, finding.best.showed, finding.folder) == (choice, [101], "run")
     assert finding.changes == snapshot(["kill on a timer"])
-    assert (finding.points.crashes, list(search.point_isolations())) == ([], [])
+    assert (finding.points.crashes, list(search.isolations())) == ([], [])
 
 
 @pytest.mark.parametrize("outcome", [replace(VALID, faults_took_effect=False), replace(VALID, verdict="unknown")])
@@ -107,7 +107,7 @@ def test_a_timer_that_proves_nothing_was_not_survived(outcome):
     search, finding = isolating()
     assert [advance(search, outcome).seed for _ in range(2)] == [101, 102]
     assert finding.reduction.stage == "inconclusive"
-    assert list(search.point_isolations()) == []
+    assert list(search.isolations()) == []
 
 
 def test_after_the_timer_each_set_of_suspects_gets_a_short_run_and_a_long_one():
@@ -116,7 +116,7 @@ def test_after_the_timer_each_set_of_suspects_gets_a_short_run_and_a_long_one():
     choices = [advance(search, VALID) for _ in range(4)]
     assert [choice.points for choice in choices] == finding.points.harmless == 2 * [[A.point], [B.point, C.point]]
     assert [choice.seconds for choice in choices] == [9, 10, RUN_SECONDS, RUN_SECONDS]
-    assert list(search.point_isolations()) == []
+    assert list(search.isolations()) == []
 
 
 def test_the_short_run_is_longer_if_it_has_another_fault():
@@ -125,8 +125,8 @@ def test_the_short_run_is_longer_if_it_has_another_fault():
 
 
 def test_an_isolation_gives_up_after_ten_misses():
-    assert list(isolating(6 * [[A]], stage="isolation", tried=9)[0].point_isolations())
-    assert not list(isolating(6 * [[A]], stage="isolation", tried=10)[0].point_isolations())
+    assert list(isolating(6 * [[A]], stage="isolation", tried=9)[0].isolations())
+    assert not list(isolating(6 * [[A]], stage="isolation", tried=10)[0].isolations())
 
 
 def test_a_run_that_shows_the_finding_narrows_the_suspects_and_puts_harmless_points_last():
@@ -141,9 +141,9 @@ def test_a_run_that_shows_the_finding_narrows_the_suspects_and_puts_harmless_poi
 def test_an_isolated_finding_is_repeated_at_once():
     search, finding = isolating([[A]], choice_of(kill_at(A.point)), stage="isolation", crashes=[A])
     finding.best.tried = 2
-    assert list(search.point_isolations()) == [Trial("repetition", 0, finding.best.next_choice, number=1)]
+    assert list(search.isolations()) == [Trial("repetition", 0, finding.best.next_choice, number=1)]
     finding.best.tried = 3
-    assert list(search.point_isolations()) == []
+    assert list(search.isolations()) == []
 
 
 @pytest.mark.parametrize(("is_recovering", "faults"), [(True, 2), (False, 1)])
@@ -155,7 +155,7 @@ def test_a_point_of_a_recovery_needs_kills_on_a_timer_too(is_recovering, faults)
 @pytest.mark.parametrize(("replica", "is_possible"), [("n1", True), ("db", False)])
 def test_the_timer_hits_the_service_of_the_likeliest_crash(replica, is_possible):
     search, _ = isolating([[A._replace(replica=replica), B._replace(replica="cache")], [C._replace(replica="cache")]])
-    assert bool(list(search.point_isolations())) == is_possible  # the store has no such service
+    assert bool(list(search.isolations())) == is_possible  # the store has no such service
 
 
 def test_an_isolation_keeps_the_duration_that_the_campaign_has_set():

@@ -8,7 +8,7 @@ from functools import cache
 import pytest
 
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.schedule import Scheduler, is_ballast_due, is_ending
+from rashomon.harness.explore.real.schedule import Scheduler, is_ending
 from rashomon.harness.explore.real.state import (
     EarlierFinding,
     RealFinding,
@@ -32,26 +32,22 @@ PURPOSE_BY_SOURCE = {
     "repeats.regressions": "regression",
     "races.trials": "flow",
     "repeats.step_isolations": "isolation",
-    "repeats.point_isolations": "point isolation",
+    "repeats.isolations": "point isolation",
     "steps.trials": "step",
-    "patterns.repeated_failovers": "shape",
-    "patterns.openings_unless_long_outage_is_next": "shape",
     "patterns.openings": "shape",
     "patterns.first_tries": "first try",
     "patterns.value_tests": "values",
     "repeats.of_worst_finding": "repetition",
-    "patterns.of_untried_patterns": "shape",
     "points.promising_trials": "points",
-    "patterns.first_pass": "shape",
+    "patterns.with_known_values": "shape",
     "repeats.trials": "repetition",
     "patterns.with_ballast": "shape",
     "repeats.reductions": "reduction",
     "points.trials": "points",
-    "triggers.trials": "moment",
     "patterns.trials": "shape",
 }
 PROMISING = "points.promising_trials"
-LONG_AGO = ["points", "moment", *["shape"] * 10]
+LONG_AGO = ["points", *["shape"] * 10]
 PATTERN = Trial("shape", 0, choice_of(), "a running pattern")
 FIRST_TRY = Trial("first try", 0, choice_of(), "set")
 
@@ -78,10 +74,15 @@ def scheduler_with(trials, after=LONG_AGO, replicas=3):
     """Return a scheduler whose sources have only these runs. `after` are the purposes of the recorded runs."""
     scheduler = scheduler_of(plan_of(replicas=replicas), state_of(after))
     scheduler.repeats.findings_of = lambda trial: []
+    scheduler.patterns.first_pass = lambda: scheduler.patterns.with_known_values()
     for source in PURPOSE_BY_SOURCE:
         owner, name = source.split(".")
         own = [trial for trial in trials if trial.words == source]
-        setattr(getattr(scheduler, owner), name, own if name in ("pending", "regressions") else own.copy)
+        setattr(
+            getattr(scheduler, owner),
+            name,
+            own if name in ("pending", "regressions") else lambda *running, own=own: own,
+        )
     return scheduler
 
 
@@ -109,35 +110,28 @@ def test_the_priority_and_the_phase_of_each_source():
         ("races.trials", "targeted"),
         ("repeats.step_isolations", "targeted"),
         ("steps.trials", "targeted"),
-        ("patterns.openings_unless_long_outage_is_next", "opening"),
         ("patterns.openings", "opening"),
-        ("repeats.point_isolations", "first pass"),
-        ("patterns.first_tries", "first pass"),
-        ("patterns.value_tests", "first pass"),
-        ("repeats.of_worst_finding", "first pass"),
-        (PROMISING, "first pass"),
-        ("patterns.first_pass", "first pass"),
-        ("repeats.trials", "long search"),
-        ("patterns.with_ballast", "long search"),
-        ("repeats.reductions", "long search"),
-        ("points.trials", "long search"),
-        ("triggers.trials", "long search"),
-        ("patterns.trials", "long search"),
+        ("repeats.isolations", "patterns"),
+        (PROMISING, "patterns"),
+        ("patterns.first_tries", "patterns"),
+        ("repeats.of_worst_finding", "patterns"),
+        ("patterns.with_known_values", "patterns"),
+        ("patterns.value_tests", "patterns"),
+        ("patterns.with_ballast", "patterns"),
+        ("repeats.trials", "random episodes"),
+        ("repeats.reductions", "random episodes"),
+        ("points.trials", "random episodes"),
+        ("patterns.trials", "random episodes"),
     ]
 
 
-def test_the_end_of_the_budget_goes_to_repetitions_and_untried_patterns():
-    first_pass = [source for source, phase in order_of(is_budget_ending=True) if phase == "first pass"]
-    assert first_pass == [
-        "repeats.point_isolations",
-        "repeats.trials",
-        "patterns.first_tries",
-        "patterns.value_tests",
-        "repeats.of_worst_finding",
-        "patterns.of_untried_patterns",
-        PROMISING,
-        "patterns.first_pass",
-    ]
+def test_the_end_of_the_budget_goes_to_repetitions():
+    assert chosen("repeats.trials", PROMISING, is_budget_ending=True) == ("repeats.trials", "patterns")
+
+
+def test_every_fourth_run_among_the_patterns_has_random_episodes():
+    sources = [chosen("patterns.with_known_values", "patterns.trials", after=["shape"] * runs) for runs in range(1, 9)]
+    assert [number for number, source in enumerate(sources, 1) if source == ("patterns.trials", "patterns")] == [4, 8]
 
 
 @pytest.mark.parametrize(
@@ -150,15 +144,14 @@ def test_the_budget_ends_with_its_last_fifth(used, limit, expected):
 @pytest.mark.parametrize(
     ("source", "other", "situation", "every"),
     [
-        (PROMISING, "patterns.openings", {"running": [PATTERN], "fits_opening": True}, 4),  # and the running one
-        (PROMISING, "patterns.first_pass", {"replicas": 1}, 2),
-        ("repeats.of_worst_finding", "patterns.first_pass", {}, 4),
-        (PROMISING, "patterns.first_pass", {}, 3),
+        (PROMISING, "patterns.with_known_values", {"replicas": 1}, 2),
+        ("repeats.of_worst_finding", "patterns.with_known_values", {}, 4),
+        (PROMISING, "patterns.with_known_values", {}, 4),
+        (PROMISING, "patterns.trials", {}, 2),
         ("repeats.of_worst_finding", "patterns.trials", {}, 1),
         ("repeats.reductions", "patterns.trials", {}, 2),
         ("repeats.reductions", "patterns.trials", {"is_budget_ending": True}, 1),
-        ("points.trials", "patterns.trials", {}, 10),
-        ("triggers.trials", "patterns.trials", {}, 2),
+        ("points.trials", "patterns.trials", {}, 8),
     ],
 )
 def test_the_share_of_a_source(source, other, situation, every):
@@ -167,74 +160,17 @@ def test_the_share_of_a_source(source, other, situation, every):
     assert sources == [*[other] * (every - 1), source]
 
 
-@pytest.mark.parametrize("source", [PROMISING, "triggers.trials", "repeats.reductions"])
+@pytest.mark.parametrize("source", [PROMISING, "repeats.reductions"])
 def test_a_source_exceeds_its_share_if_no_pattern_is_left(source):
     after = [*LONG_AGO, PURPOSE_BY_SOURCE[source]]
-    assert chosen(source, after=after) == (source, "no patterns left")
-    assert chosen(source, "patterns.trials", after=after) == ("patterns.trials", "long search")
+    assert chosen(source, after=after) == (source, "random episodes")
+    assert chosen(source, "patterns.trials", after=after) == ("patterns.trials", "random episodes")
 
 
-def test_ballast_interrupts_the_opening_in_the_first_half_of_the_time():
-    assert [is_ballast_due(used, 10) for used in (3, 4)] == [False, True]
-    assert not is_ballast_due(1000, None)
-    assert order_of(needs_ballast=True)[6:9] == [
-        ("patterns.value_tests", "ballast"),
-        ("patterns.with_ballast", "ballast"),
-        ("patterns.openings_unless_long_outage_is_next", "opening"),
-    ]
-
-
-def test_the_first_run_at_points_precedes_the_long_outage():
-    sources = [PROMISING, "patterns.openings"]
-    early = "patterns.openings_unless_long_outage_is_next"
-    assert chosen(early, *sources, after=[]) == (early, "opening")
-    assert chosen(*sources, after=[]) == (PROMISING, "opening")
-    assert chosen(*sources) == ("patterns.openings", "opening")
-
-
-@pytest.mark.parametrize(
-    ("purpose", "source"),
-    [("shape", "triggers.trials"), ("points", "patterns.first_pass"), ("moment", "patterns.first_pass")],
-)
-def test_the_first_pass_has_one_trigger_unless_it_has_had_crash_points(purpose, source):
-    assert chosen("triggers.trials", "patterns.first_pass", after=[purpose]) == (source, "first pass")
-
-
-@pytest.mark.parametrize(
-    ("situation", "is_first"),
-    [
-        ({"running": [PATTERN], "fits_opening": True}, True),
-        ({"running": [PATTERN]}, False),
-        ({"fits_opening": True}, False),
-    ],
-)
-@pytest.mark.parametrize("source", ["patterns.repeated_failovers", PROMISING])
-def test_only_further_clusters_with_enough_budget_begin_with_failovers_and_points(source, situation, is_first):
-    assert chosen(source, "patterns.openings", **situation) == (source if is_first else "patterns.openings", "opening")
-
-
-def test_after_the_opening_further_clusters_repeat_a_finding_before_they_try_points():
-    choice = chosen(PROMISING, "repeats.of_worst_finding", running=[PATTERN], fits_opening=True)
-    assert choice == ("repeats.of_worst_finding", "first pass")
-
-
-@pytest.mark.parametrize(
-    "source",
-    [
-        *("patterns.value_tests", "patterns.of_untried_patterns", "patterns.first_pass", "patterns.trials"),
-        *("repeats.trials", "repeats.of_worst_finding", "triggers.trials", "repeats.reductions"),
-    ],
-)
+@pytest.mark.parametrize("source", ["patterns.value_tests", "patterns.with_known_values", "patterns.trials"])
 def test_a_source_waits_while_a_workload_has_its_first_try(source):
-    situation = {"after": [*LONG_AGO, "repetition"], "is_budget_ending": source == "patterns.of_untried_patterns"}
-    # The latest run uses up the share of a source that also has a row which does not wait.
-    latest = replace(PATTERN, purpose=PURPOSE_BY_SOURCE[source], number=9)
-    assert chosen(source, running=[PATTERN, latest], **situation)[0] == source
-    assert chosen(source, running=[FIRST_TRY, latest], **situation) is None
-
-
-def test_triggers_wait_for_a_first_try_even_within_their_share():
-    assert chosen("triggers.trials", running=[FIRST_TRY]) is None
+    assert chosen(source, running=[PATTERN])[0] == source
+    assert chosen(source, running=[FIRST_TRY]) is None
 
 
 def test_a_run_waits_for_the_previous_run_of_its_series():
@@ -244,7 +180,7 @@ def test_a_run_waits_for_the_previous_run_of_its_series():
 
 def test_a_source_that_has_used_up_its_share_offers_no_other_run():
     repetition = trial_of("repeats.of_worst_finding")
-    trials = [repetition, replace(repetition, purpose="reduction"), trial_of("patterns.first_pass")]
+    trials = [repetition, replace(repetition, purpose="reduction"), trial_of("patterns.with_known_values")]
     assert scheduler_with(trials, [*LONG_AGO, "repetition"]).next_trial() == trials[-1]
 
 
@@ -277,7 +213,7 @@ def test_a_new_search_begins_with_the_opening_and_later_has_randomized_runs():
     first = scheduler.next_trial()
     assert (first.words, first.phase) == ("the leader is isolated", "opening")
     assert next(scheduler.patterns.trials()).purpose == "shape"
-    assert not [*scheduler.points.trials(), *scheduler.triggers.trials()]  # no run has shown a file yet
+    assert not [*scheduler.points.trials()]  # no run has shown a file yet
 
 
 def test_an_earlier_finding_is_rechecked_first():

@@ -1,4 +1,4 @@
-"""A search strengthens thin cells, shares its time among its systems, and keeps the counts of a finding's runs."""
+"""A search shares its time among its systems, and keeps the counts of a finding's runs."""
 
 from __future__ import annotations
 
@@ -7,26 +7,19 @@ from dataclasses import replace
 import pytest
 
 from rashomon.cli.output.real_coverage import describe_ballast
-from rashomon.harness.diagnosis.fault_kinds import planned_kinds
-from rashomon.harness.history.counts import LASTING_WRITES, Counts
+from rashomon.harness.history.counts import Counts
 from rashomon.harness.run_result import Damage, RunGuarantees
-from tests.harness.diagnosis.test_cell_evidence import held
-from tests.harness.explore.test_real_search import OPENING, VALID, can_lose_power, describe, play, search_of  # noqa: F401
+from tests.harness.explore.test_real_search import (  # noqa: F401
+    VALID,
+    can_lose_power,
+    describe,
+    play,
+    search_of,
+    single_episodes,
+)
 from tests.support.staged_runs import WRITES
 
 pytestmark = pytest.mark.slow
-
-
-@pytest.mark.parametrize(("writes", "expected"), [(1, ["power losses after more operations"]), (50, [])])
-def test_a_thin_cell_gets_one_longer_run_after_the_opening(tmp_path, writes, expected):
-    def system(case):
-        loses_power = "power loss" in planned_kinds(case)
-        return replace(VALID, guarantees=held("power loss", {LASTING_WRITES: writes})) if loses_power else VALID
-
-    played = play(search_of(describe(tmp_path)), system, OPENING + 10)
-    added = [trial for trial, _ in played if trial.words.endswith("after more operations")]
-    assert [trial.words for trial in added] == expected
-    assert all(trial.choice.loses_power and not trial.choice.skips_idle_time for trial in added)
 
 
 def test_a_slow_system_gets_as_much_time_as_a_fast_one(tmp_path):

@@ -12,7 +12,14 @@ from rashomon.faults.targets import candidates_of, choose_targets
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.systems.external_loader import load_external_system
-from tests.harness.explore.test_real_search import VALID, can_lose_power, faults_of, play, search_of  # noqa: F401
+from tests.harness.explore.test_real_search import (  # noqa: F401
+    VALID,
+    can_lose_power,
+    faults_of,
+    play,
+    search_of,
+    single_episodes,
+)
 from tests.support.fake_cluster import FakeCluster
 
 SQL = {"sql": {"url": "postgresql://ann@localhost/shop"}}

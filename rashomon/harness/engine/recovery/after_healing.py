@@ -4,6 +4,8 @@ Once a change has succeeded again, each replica gets a read of a key that was wr
 planned reads, and the checkers verify them like any other. The history gets a `RECOVERED` event if every replica has
 responded normally, and none with an outdated value. Otherwise the reads are repeated after a pause that doubles each time.
 
+With `skip_idle_time`, the recent keys are then read back from every replica in the same way.
+
 In the default schedule, a restart gives up a part of its duration to let these reads finish, unless it is the run's last.
 """
 
@@ -72,10 +74,26 @@ class RecoveryReads:
         self._leaders = leaders
         self._lock = threading.Lock()
         self._check = _Check(None, 0)
+        self.unread: list[AimedRead] = []
+        """The reads of `read_back` that have not been sent."""
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether all replicas have responded normally since the latest healing."""
+        return self._check.fault is self._nemesis.last_healed and self._check.has_passed
+
+    def read_back(self, keys: Sequence[str], replicas: Sequence[str]) -> None:
+        """Have the clients read these keys from each replica that they may use, instead of the keys of an earlier call."""
+        usable = replicas if self._leaders is None else self._leaders()
+        self.unread = [AimedRead(replica, key) for key in keys for replica in usable]
 
     def next_read(self, replicas: Sequence[str], own_replica: str) -> AimedRead | None:
         """Return a read for a client of `own_replica`, or None. The caller has to send it at once."""
         with self._lock:
+            unread = self.unread
+            for index, read in enumerate(unread):
+                if read.replica == own_replica or not self._has_sessions:
+                    return unread.pop(index)
             if self._check.fault is not self._nemesis.last_healed:
                 self._check = _Check(self._nemesis.last_healed, self._history.now())
             check = self._check
@@ -92,8 +110,8 @@ class RecoveryReads:
 
     def postpones(self, planned: PlannedInjection) -> bool:
         """Return whether a restart should wait, because the recovery from another kind of fault is being checked."""
-        healed, check = self._nemesis.last_healed, self._check
-        if healed is None or _restarts(healed.fault) or (check.fault is healed and check.has_passed):
+        healed = self._nemesis.last_healed
+        if healed is None or _restarts(healed.fault) or self.has_passed:
             return False
         is_repeated = any(_restarts(later.fault) for later in self._nemesis.plan[planned.number :])
         return _restarts(planned.fault) and is_repeated and not self._has_outage()

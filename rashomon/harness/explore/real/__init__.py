@@ -18,15 +18,14 @@ can set.
 
 1. In an application, the search first injects a fault at each step of one request. If the likeliest step does not
    reproduce a finding, the search halves the steps.
-2. The search tries each fault pattern of `playbook.yaml` once, beginning with those that fill the consistency report.
-   All but the long outages have `skip_idle_time`. The patterns also isolate, pause and kill each other service that the
+2. The search plays each fault pattern of `playbook.yaml` once, beginning with one for each kind of fault. Several patterns
+   share a run as its episodes (`episodes.py`). The patterns also isolate, pause and kill each other service that the
    request used. If the replicas have no leader and talked only to those services, faults of the links between replicas
    are left out. The latency and the waits follow from the measured times, and the number of clients and the kinds of
    value from earlier runs (`Learned` in `state.py`).
-3. Each replica gets a client that only reads the latest write, and `register` uses both shared and private keys. A
-   pattern whose run could not have seen a stale read is repeated once.
-4. Once every pattern has been tried, about half of their runs keep their fault for at least 20 seconds under heavy
-   load, so that the other replicas compact their logs.
+3. Each replica gets a client that only reads the latest write, and `register` uses both shared and private keys.
+4. Once every pattern has been tried, the runs have random episodes (`random_episodes.py`). Every fourth has a single
+   pattern instead, often for 20 seconds under heavy load, so that the other replicas compact their logs.
 5. Runs at crash points get a share of the runs in between.
 6. A finding is repeated with other seeds, reduced, and saved as a campaign.
 7. Further clusters start while the machine has room (`explore/capacity.py`). `confirmations.py` decides which of their
@@ -36,10 +35,9 @@ Design decisions:
 
 **The real search is measured by its speed and its depth together.** Every run can see a stale read, because a reader on
 each replica follows the latest write, and the history confirms that (`runs/stale_read_chance.py`). The fault schedule
-jumps ahead once the system has reacted (`engine/idle_time.py`). Related faults follow each other on one cluster, which
-saves its start and gives the store a past. If a cluster is slow, so do whole patterns (`stages.py`) and the preliminary
-tests (`preliminary.py`). The reduction of a finding then shows, on fresh clusters, which of them it
-needs.
+jumps ahead once the system has reacted (`engine/idle_time.py`). Episodes follow each other on one cluster, which
+saves its start and gives the store a past. The recent keys are read back after each, before a later fault can repair them.
+The reduction of a finding then shows, on fresh clusters, which episodes it needs.
 
 **A fault at a step of a request needs no timing.** The packet forwarder counts the turns on each TCP connection, and
 holds the chosen message back until the fault is in effect (`engine/request_steps.py`). It recognizes the message by its

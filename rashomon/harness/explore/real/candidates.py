@@ -9,20 +9,22 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.crash_points import ANY
 from rashomon.harness.explore.real.choice import FaultItem, RunChoice, schedule_of
+from rashomon.harness.explore.real.episodes import joined, single_episodes
 from rashomon.harness.explore.real.plan import estimate_seconds
 from rashomon.harness.explore.real.point_runs import RUN_SECONDS, with_points, without_partial_writes
 from rashomon.harness.explore.real.point_suspects import Suspects
-from rashomon.harness.explore.real.stages import single_stages
 from rashomon.harness.explore.real.state import Purpose, RealFinding, SuspectedPoints, SuspectedStep, Version
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.text import join_names
 
 _TRIES = 2
+_EPISODE_REPEATS = 3
 _CONTROL_SECONDS = 10
 _LIGHT_CONTROL_SECONDS = 20
 _LIGHT_CONTROL_FACTOR = 3
 _POINT_SECONDS = 8
 _MAX_POINT_CANDIDATES = 10
+_MAX_SINGLE_REMOVALS = 12
 _MIN_CLIENTS = 2
 _MIN_SECONDS = 4
 _SECONDS_AFTER_FAULT = 4
@@ -102,13 +104,16 @@ def point_candidates(finding: RealFinding, evidence: SuspectedPoints, subject: S
         yield ReductionCandidate("point isolation", Version(choice=choice), choice)
 
 
-def stage_candidates(finding: RealFinding) -> Iterator[ReductionCandidate]:
-    """Yield a run for each suspected stage, on a cluster that no earlier stage has aged."""
-    stages = dict(enumerate(single_stages(finding.best.choice)))
-    for index in finding.reduction.suspected_stages:
-        if index in stages and stages[index].faults:  # a saved search may have been edited
-            version = Version(choice=stages[index], change=f"only {stages[index].faults_name}")
-            yield ReductionCandidate("isolation", version, version.next_choice)
+def episode_candidates(finding: RealFinding) -> Iterator[ReductionCandidate]:
+    """Yield a run for each suspected episode alone. Then yield one that repeats the likeliest, after its predecessor."""
+    episodes = single_episodes(finding.best.choice)
+    suspects = [index for index in finding.reduction.suspected_episodes if index < len(episodes)]
+    choices = [episodes[index] for index in suspects]
+    for index in suspects[:1]:  # its bug may be a race, or need a store with a past
+        choices.append(joined(*episodes[max(0, index - 1) : index], *[episodes[index]] * _EPISODE_REPEATS))
+    for choice in choices:
+        version = Version(choice=choice, change=f"only {choice.faults_name}")
+        yield ReductionCandidate("isolation", version, version.next_choice)
 
 
 def partial_writes_control(finding: RealFinding, subject: Subject) -> ReductionCandidate | None:
@@ -129,11 +134,15 @@ def smaller_versions(choice: RunChoice) -> Iterator[tuple[str, RunChoice]]:
     if choice.has_steps:  # only the number of steps matters
         yield from _halves_of_steps(choice).items()
         return
+    if episodes := single_episodes(choice):
+        middle = len(episodes) // 2
+        yield f"the last {len(episodes) - middle} of {len(episodes)} episodes", joined(*episodes[middle:])
+        yield f"the first {middle} of {len(episodes)} episodes", joined(*episodes[:middle])
     faults = choice.faults
     if choice.ballast_mib:
         yield "without ballast", choice.with_ballast(0)
     kinds = [_describe(item) for item in faults]
-    for number, item in enumerate(faults):
+    for number, item in enumerate(faults if len(faults) <= _MAX_SINGLE_REMOVALS else ()):
         others = faults[:number] + faults[number + 1 :]
         starts = schedule_of(item).get("at_seconds") if kinds.count(kinds[number]) > 1 else None
         removed = f"{kinds[number]} at {starts[0]:g} s" if starts else kinds[number]

@@ -43,8 +43,8 @@ class Allowances:
 
 
 @dataclass(frozen=True)
-class Stage:
-    """One of several fault patterns in a run (see `stages.py`)."""
+class Episode:
+    """One of several groups of faults in a run (see `episodes.py`)."""
 
     name: str
     at_seconds: float
@@ -68,8 +68,8 @@ class RunChoice:
     seed: int
     faults: list[FaultItem] = field(default_factory=list)
     faults_name: str = ""
-    stages: list[Stage] = field(default_factory=list)
-    """Empty unless several patterns share the run."""
+    episodes: list[Episode] = field(default_factory=list)
+    """Empty unless the run has several."""
     network: dict[str, Any] | None = None
     """One of `Subject.networks`."""
     recovery_seconds: int | None = None
@@ -85,7 +85,7 @@ class RunChoice:
         """Return the run with other faults. If its first fault is gone, the clients no longer wait for it."""
         keeps_first = not self.faults or self.faults[0] in faults[:1]
         load = self.load if keeps_first else replace(self.load, after_first_fault=False)
-        return replace(self, faults=list(faults), faults_name=name if faults else "", stages=[], load=load)
+        return replace(self, faults=list(faults), faults_name=name if faults else "", episodes=[], load=load)
 
     def with_value_kinds(self, shares: Mapping[ValueKind, float]) -> RunChoice:
         """Return the run with these kinds of value. Without `shares`, it writes only small integers."""

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import PurePath
 
-from rashomon.harness.diagnosis.cell_evidence import needs_more_work
 from rashomon.harness.diagnosis.consistency import ConsistencyTable, TableBuilder
 from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, kind_of_fault, planned_kinds
 from rashomon.harness.explore.real.allowances import describe_allowances, weakened_guarantees
@@ -15,7 +13,6 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.state import Learned, SearchState
 from rashomon.harness.explore.real.subject import Subject
-from rashomon.harness.explore.real.trials import Trial
 
 
 def failing_kinds(subject: Subject) -> dict[str, str]:
@@ -65,18 +62,3 @@ def table_of_search(state: SearchState, subject: int, system: str) -> Consistenc
             builder.add_finding(f"earlier finding {earlier.number + 1}", sighting, PurePath(finding.folder).name)
     table = builder.build(state.tally(subject))
     return table and replace(table, advice=(*describe_allowances(allowances), *table.advice))
-
-
-def may_fill_table(state: SearchState, trials: Sequence[Trial]) -> bool:
-    """Return whether one of these runs has a kind of fault under which a cell is empty, or has weak evidence."""
-    for subject in {trial.subject for trial in trials}:
-        table = table_of_search(state, subject, "")
-        open_kinds = {
-            cell.faults
-            for row in (table.rows if table else ())
-            for cell in row.cells
-            if cell.is_empty or (cell.met and needs_more_work(row.guarantee, cell.faults, cell.met))
-        }
-        if any(open_kinds.intersection(trial.choice.fault_kinds) for trial in trials if trial.subject == subject):
-            return True
-    return False

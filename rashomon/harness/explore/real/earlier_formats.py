@@ -1,6 +1,6 @@
 """Reads saved searches, and translates formats 1 to 3.
 
-Format 3 had a record for each run, and no totals.
+Format 3 had a record for each run, and no totals. It also had the log lines and file changes that could trigger a fault.
 Format 2 stored the counts of runs as format 1 of `results.json` did.
 Format 1 stored each run as a whole campaign, and had separate records for isolating steps, isolating points, and reducing.
 The result is as untrusted as the file: its runs have to pass `fit_choice` before they are loaded.
@@ -26,10 +26,9 @@ from rashomon.harness.explore.real.findings import planned_damage, settled_sight
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.programs import code_files
 from rashomon.harness.explore.real.rechecks import own_kinds
-from rashomon.harness.explore.real.state import RealFinding, SearchState, SuspectedStep, Version
+from rashomon.harness.explore.real.state import Learned, RealFinding, SearchState, SuspectedStep, Version
 from rashomon.harness.explore.real.steps import step_runs
 from rashomon.harness.explore.real.subject import WITHOUT_MODEL, Entry, Subject
-from rashomon.harness.explore.real.trigger_events import is_from_harness
 from rashomon.harness.explore.saved_searches import digest_file, digest_settings
 from rashomon.harness.history import counts
 from rashomon.harness.history.counts import Counts
@@ -61,7 +60,7 @@ def read_state(content: bytes, subjects: Sequence[Subject] = (), fingerprint: st
             return _from_format_3(saved)
         saved = translate_counts(saved)
         if saved.get("format") == 2:
-            return _validate(saved)
+            return _from_format_3(saved)
         state = _translate(saved)
         for finding, old in zip(state.findings, saved.get("findings", []), strict=True):
             if subjects and finding.isolation is None and finding.best.choice.has_steps:
@@ -74,24 +73,18 @@ def read_state(content: bytes, subjects: Sequence[Subject] = (), fingerprint: st
 
 
 def _translate(saved: dict[str, Any]) -> SearchState:
-    for event in saved.get("moments", []):
-        event["seen_in"] = _choice_of(event["seen_in"])
     for finding in (*saved.get("findings", []), *(earlier["finding"] for earlier in saved.get("earlier_findings", []))):
         for version in filter(None, (finding["best"], finding.get("smaller"))):
             version["choice"] = _choice_of(version["entry"])
         finding["reduction"] = _reduction_of(finding)
-    return _validate(saved)
-
-
-def _validate(translated: dict[str, Any]) -> SearchState:
-    for event in translated.get("moments", []):
-        if is_from_harness(*event["trigger"].values()):
-            event["count"] = 0  # an event that has not occurred triggers no fault
-    return _from_format_3(translated)
+    return _from_format_3(saved)
 
 
 def _from_format_3(saved: dict[str, Any]) -> SearchState:
-    return SearchState.model_validate_json(to_json({**saved, "format": 4}))
+    state = SearchState.model_validate_json(to_json({**saved, "format": 4}))
+    for event in saved.get("moments", []):
+        state.learned.setdefault(int(event["subject"]), Learned()).changes_files |= "file" in event["trigger"]
+    return state
 
 
 def _choice_of(entry: Entry) -> dict[str, Any]:

@@ -9,16 +9,15 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from rashomon.harness.explore.budget import ExplorationBudget
-from rashomon.harness.explore.real.schedule import is_ending
+from rashomon.harness.explore.real.episodes import expected_seconds
+from rashomon.harness.explore.real.schedule import LAST_PHASE, is_ending
 from rashomon.harness.explore.real.search import Search
-from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.time_limit import overhead_seconds
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import SHARES_FOR_LEARNING
 from rashomon.harness.history.ballast import BallastRecord
 from rashomon.harness.history.point_coverage import PointCoverage
 
-_ANY_FILE = (("file", "*"), ("is", "written"))
 _ANY_POINT = ["write data"]
 
 
@@ -41,7 +40,7 @@ def predict_trials(search: Search, runs: int | None = None) -> Iterator[Trial]:
         "valid",
         "",
         "",
-        trigger_events={} if search.state.runs_by_shape else {_ANY_FILE: 1},
+        has_changed_files=not search.state.runs_by_shape,
         acceptance=dict.fromkeys(SHARES_FOR_LEARNING, "accepted"),
         faults_took_effect=True,
         injections=sys.maxsize,
@@ -63,9 +62,9 @@ def estimate_first_pass(search: Search, budget: ExplorationBudget, clusters: flo
     runs = 0
     minutes = 0.0
     for trial in predict_trials(search):
-        if not untried or (trial.purpose == "shape" and not trial.is_first_pass):
+        if not untried or trial.phase == LAST_PHASE:
             break
-        tried = {(stage.subject, stage.words) for stage in (trial, *trial.later) if stage.purpose == "shape"}
+        tried = {(run.subject, run.words) for run in (trial, *trial.later) if run.purpose == "shape"}
         seconds = expected_seconds(trial.choice) + overhead_seconds(search.state, trial.subject)
         minutes += seconds / 60 / (clusters if trial.may_share_machine else 1)
         if (budget.minutes is None or minutes <= budget.minutes) and (budget.runs is None or runs < budget.runs):

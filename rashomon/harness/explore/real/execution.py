@@ -5,25 +5,32 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Collection
-from contextlib import nullcontext, suppress
+from contextlib import ExitStack, closing, nullcontext, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.clusters.watches import DirectoryWatch
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.engine.phases import Phases, ProgressDisplay
 from rashomon.harness.errors import NOTICES, RashomonError, announce, announced
 from rashomon.harness.explore.executor import Caller
 from rashomon.harness.explore.real.outcomes import outcome_of
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
 from rashomon.harness.history.flow_trials import FindingKey
 from rashomon.harness.runs.kept_data import keeping_data, keeps_data
-from rashomon.harness.runs.real import CreateCluster, MakePhases, create_cluster
+from rashomon.harness.runs.real import MakePhases
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.executables.clients import PROBE_KEY
+from rashomon.harness.workloads.client_process import Task, Wait
 from rashomon.secrets.redact import LearnedSecrets, learn_from_other_process, learned_secrets
+
+_POLL_SECONDS = 0.2
 
 
 @dataclass(frozen=True)
@@ -36,7 +43,6 @@ class RunRequest:
     make_phases: MakePhases = Phases
     keeps_data: bool = field(default_factory=keeps_data)
     secrets: LearnedSecrets = field(default_factory=learned_secrets, repr=False)
-    create: CreateCluster = create_cluster
 
     @property
     def shows_violation(self) -> bool:
@@ -53,16 +59,14 @@ def execute(
 ) -> RunOutcome:
     """Execute a run. By its end, `printed` has the findings of flows that `progress` has shown."""
     trial, case = request.trial, request.case
-    trigger_events = TriggerEventCounter()
-    learns_events = trial.purpose == "shape" or (trial.purpose == "moment" and case.replicas == 1)
+    has_changed_files = threading.Event()
     try:
         result = run(
             case,
             request.directory,
             progress,
             interrupt,
-            request.create,
-            observe=trigger_events.observe if learns_events else None,
+            observe=partial(_await_file_change, has_changed_files) if trial.purpose == "shape" else None,
             make_phases=request.make_phases,
             client_bug=request.client_bug,
             cancel_checks=cancel_checks,
@@ -70,7 +74,18 @@ def execute(
         )
     except RashomonError as error:
         return RunOutcome("failed", str(error), str(request.directory))
-    return replace(outcome_of(trial, case, result, list(printed)), trigger_events=trigger_events.counts)
+    return replace(outcome_of(trial, case, result, list(printed)), has_changed_files=has_changed_files.is_set())
+
+
+def _await_file_change(has_changed: threading.Event, cluster: RealCluster) -> Task[None]:
+    """Set the event as soon as a replica changes a file. A system that never does has no crash points."""
+    with suppress(ClusterError, OSError), ExitStack() as stack:
+        replicas = cluster.replicas if cluster.system.has_local_files else ()
+        watches = [stack.enter_context(closing(DirectoryWatch(cluster.host.paths(name)[1]))) for name in replicas]
+        while not (has_changed.is_set() or (yield Wait(_POLL_SECONDS))):
+            paths = [path for watch in watches for _, path in watch.poll()]
+            if any(PROBE_KEY not in path and ".rashomon-" not in path for path in paths):
+                has_changed.set()
 
 
 class RunReport(NamedTuple):

@@ -17,6 +17,7 @@ from rashomon.harness.diagnosis.symptoms import effects_of, is_same_cause, kind_
 from rashomon.harness.engine.phase_inputs import KnownDamage
 from rashomon.harness.explore.real.choice import RunChoice
 from rashomon.harness.explore.real.grouping import Sightings, acts_alike, find_group, group, is_same_loss
+from rashomon.harness.explore.real.playbook import RANDOM_RUN
 from rashomon.harness.explore.real.sightings import (
     DamageSighting,
     SightingKey,
@@ -225,7 +226,12 @@ def _merge(state: SearchState, numbers: Sequence[int]) -> int:
 def _add_finding(state: SearchState, anchor: int, trial: Trial) -> int:
     sighting = state.sightings[anchor]
     damage = sighting.damage
-    is_from_pattern = trial.purpose == "shape" and not trial.later and sighting.run == len(state.runs) - 1
+    is_from_pattern = (
+        trial.purpose == "shape"
+        and trial.words != RANDOM_RUN
+        and not trial.later
+        and sighting.run == len(state.runs) - 1
+    )
     # After milder damage, or damage that needs no fault, the pattern may still reveal another bug.
     if is_from_pattern and damage.faults and damage.guarantee != READS_CURRENT:
         state.shapes_with_findings.append(trial.pattern_key)

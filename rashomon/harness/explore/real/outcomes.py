@@ -20,9 +20,9 @@ from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.diagnosis.explanation.request_steps import attribute_findings
 from rashomon.harness.diagnosis.fault_kinds import kinds_of_faults, planned_kinds
 from rashomon.harness.explore.real.allowances import needed_allowances
+from rashomon.harness.explore.real.episodes import expected_seconds
 from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.point_suspects import suspects_of
-from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
 from rashomon.harness.history.ballast import BallastRecord, is_ballast_key
@@ -79,7 +79,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
     history = SavedHistory(result.directory / "history.jsonl")
     if case.ballast_mib:
         outcome = replace(outcome, ballast=BallastRecord.in_history(history))
-    if trial.choice.stages:
+    if trial.choice.episodes:
         diagnoses = {item.finding: result.findings[item.finding].diagnosis for item in damage}
         suspected = {index: diagnosis.fault_numbers for index, diagnosis in diagnoses.items() if diagnosis}
         outcome = replace(outcome, suspected_injections=suspected)
@@ -180,6 +180,10 @@ def _with_remarks(sentence: str, result: RunResult) -> str:
 def _ineffective_kinds(case: RunSpec, result: RunResult) -> list[str]:
     """Return the kinds of fault of the streams that lack an injection with a measured effect."""
     verified = Counter(injection.fault for injection in result.injections if injection.had_effect)
+    if case.skip_idle_time:  # the faults of an episode can hide each other's evidence
+        verified.update(
+            [fault.fault for fault in result.injections if fault.proof == "unverified" and verified[fault.fault]]
+        )
     streams = case.nemesis.streams
     if case.has_request_steps:  # a request need not reach every step
         return [] if verified else planned_kinds(case)

@@ -1,58 +1,32 @@
-"""Proposes the runs of the fault patterns, and the runs without faults on which they depend.
+"""Proposes the runs of the fault patterns and of random episodes, and the runs without faults on which they depend.
 
-The *first pass* lasts until every pattern has been tried. A pattern whose run had no verdict, or missed its chance to see a
-first stale read, is repeated once. Randomized runs follow.
-
-This module also adds an opening run for each kind of fault under which no replica has had to catch up yet.
-
-The opening hits the leader, and a system without failover takes no writes meanwhile. These runs hit a follower instead, or
-each replica in turn if the leader is unknown. They fill the row "replicas recover" of the consistency report. If the
-leader is unknown, they also make sure that it is hit.
-
-This module also adds a run for each kind of fault under which a guarantee has held on thin evidence.
-
-The run repeats a fault pattern of that kind, but lets the clients work for longer before its first fault.
+Every pattern is tried once, and a second time if its run had no verdict. Patterns that need the same setting share a run, as
+its episodes. The run ends at a crash or a new violation, and its remaining patterns get another cluster.
 """
 
 from __future__ import annotations
 
-import math
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from dataclasses import replace
-from itertools import chain, takewhile, zip_longest
+from itertools import chain, islice, zip_longest
 
-from rashomon.harness.checkers.guarantees import READS_CURRENT, REPLICAS_RECOVER
-from rashomon.harness.diagnosis.cell_evidence import SPARED_LEADER, faults_in_plural, needs_more_work
-from rashomon.harness.diagnosis.held_rules import REACHED_DATA
+from rashomon.harness.checkers.guarantees import READS_CURRENT
+from rashomon.harness.diagnosis.fault_kinds import PROMOTION
 from rashomon.harness.explore.real.ballast_runs import ballast_trials
-from rashomon.harness.explore.real.consistency import table_of_search
+from rashomon.harness.explore.real.episodes import count_played, expected_seconds, is_episodic
 from rashomon.harness.explore.real.findings import damage_of
-from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.playbook import (
-    BALLAST_RUN,
-    CATCH_UP_RUNS,
-    PATTERNS,
-    FaultPattern,
-    Faults,
-    longest_seconds,
-)
-from rashomon.harness.explore.real.stages import (
-    completed_patterns,
-    has_plain_schedule,
-    with_later_patterns,
-    with_longer_start,
-)
+from rashomon.harness.explore.real.plan import LIMITS_EVERY, GeneratedRun, Plan, leaves_trace
+from rashomon.harness.explore.real.playbook import BALLAST_RUN
+from rashomon.harness.explore.real.random_episodes import random_run
 from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
-from rashomon.harness.history.counts import LEADER_HITS, MISSED_WRITES
-from rashomon.harness.run_result import RunGuarantees
-from rashomon.harness.systems.routers import members_behind_routers
+from rashomon.harness.fault_catalog import fault_traits
 
 _MAX_VALUE_TESTS = 2
-_MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their pattern already has a finding
-
-_EXTRA_SECONDS = 8
+_MAX_SKIPPED = 100  # consecutive random runs that may be impossible, or have a pattern with a finding
+_SINGLE_PATTERN_EVERY = 4
+"""Such a run can have the heavy load, a fault that leaves a trace, or the campaign's own faults."""
 
 
 class PatternSearch:
@@ -64,8 +38,6 @@ class PatternSearch:
         self._plans = plans
         self._state = state
         self._first_passes: dict[Hashable, list[Trial]] = {}
-        for subject in range(len(plans)) if len(plans) > 1 else ():
-            state.draws_by_subject.setdefault(subject, state.draws)
 
     def workloads(self) -> list[tuple[int, str]]:
         """Return a pair of system index and workload name for each workload, unless its first run without faults did
@@ -78,44 +50,27 @@ class PatternSearch:
             if not self._state.first_tries.get(f"{number} {workload}")
         ]
 
-    def randomized(self, number: int) -> Trial:
-        """Return the planned run with this sequence number. The combinations of system and workload take turns."""
-        workloads = self.workloads()
-        subject, workload = workloads[number % len(workloads)]
-        run = self._plans[subject].generate(workload, number // len(workloads))
-        return Trial("shape", subject, run.choice, run.pattern, number)
-
     def first_pass(self) -> list[Trial]:
         """Return the runs that remain until every fault pattern has been tried. The systems take turns."""
+        state = self._state
         passes = map(self._planned_trials, range(len(self._plans)))
         trials = [trial for trial in chain(*zip_longest(*passes)) if trial is not None]
-        total = Counter(trial.pattern_key for trial in trials)
-        planned = Counter[str]()
-        with_stale_reads = {finding.subject for finding in self._state.findings if finding.guarantee == READS_CURRENT}
+        planned = Counter[str]()  # a case with limits is planned several times
         remaining = []
-        for trial in trials:
+        second_tries: list[Trial] = []
+        for trial in (trial for trial in trials if trial.pattern_key not in state.shapes_with_findings):
             key = trial.pattern_key
             planned[key] += 1
-            if planned[key] > self._state.runs_by_shape.get(key, 0) and key not in self._state.shapes_with_findings:
+            if planned[key] > state.runs_by_shape.get(key, 0):
                 remaining.append(trial)
-            elif self._state.runs_by_shape.get(key, 0) != 1 or total[key] != 1:
-                continue
-            elif key in self._state.misses_by_shape and trial.subject not in with_stale_reads:
-                remaining.append(replace(trial, choice=replace(trial.choice, seed=trial.choice.seed + 1)))
-            elif key in self._state.undecided_shapes and not trial.choice.has_limits:
-                remaining.append(
-                    replace(trial, choice=self._plans[trial.subject].second_try(trial.words, trial.choice))
-                )
-        # A run with many stages can leave as many second tries, which must not keep the other patterns waiting.
-        shared = {f"{run.subject} {name}" for run in self._state.runs if run.patterns[1:] for name in run.patterns}
-        earlier = self._state.earlier_runs_by_shape
-        remaining.sort(key=lambda trial: 0 if trial.is_opening else earlier.get(trial.pattern_key, 0))
-        remaining.sort(key=lambda trial: trial.pattern_key in shared and not trial.is_opening)
-        waiting = {trial.subject for trial in remaining if trial.is_opening and not _is_long_outage(trial)}
-        for number, plan in enumerate(self._plans):
-            if number not in waiting:
-                remaining[:0] = catch_up_trials(plan, self._state, number)
-        return remaining
+            elif state.runs_by_shape[key] == 1 and key in state.undecided_shapes and not trial.choice.has_limits:
+                choice = self._plans[trial.subject].second_try(trial.words, trial.choice)
+                (remaining if trial.is_opening else second_tries).append(replace(trial, choice=choice))
+        # A short search in a system that changes every day would otherwise never reach the last patterns.
+        remaining.sort(
+            key=lambda trial: -1 if trial.is_opening else state.earlier_runs_by_shape.get(trial.pattern_key, 0)
+        )
+        return remaining + second_tries
 
     def _planned_trials(self, subject: int) -> list[Trial]:
         """Return the whole first pass of a system. It is slow to generate, and changes only with what was learned."""
@@ -138,37 +93,21 @@ class PatternSearch:
     def of_untried_patterns(self) -> list[Trial]:
         return [trial for trial in self.first_pass() if trial.pattern_key not in self._state.runs_by_shape]
 
-    def neglected(self) -> Iterator[Trial]:
-        """Yield the runs that earlier searches have had least often, and the tests before them."""
-        earlier = self._state.earlier_runs_by_shape
-        trials = sorted(self.of_untried_patterns() if earlier else (), key=lambda run: earlier.get(run.pattern_key, 0))
-        if trials and not trials[0].is_opening:
-            yield from chain(self.first_tries(), self.value_tests())
-        yield from trials
-
     def with_ballast(self) -> Iterator[Trial]:
         for number, plan in enumerate(self._plans):
             yield from ballast_trials(plan, self._state, number)
 
-    def of_thin_cells(self) -> Iterator[Trial]:
-        for number, plan in enumerate(self._plans):
-            yield from strengthening_trials(plan, self._state, number, self._planned_trials(number))
-
     def openings(self) -> list[Trial]:
         return [trial for trial in self.first_pass() if trial.is_opening]
 
-    def repeated_failovers(self) -> list[Trial]:
-        """Return the opening runs that repeat the first pattern of a system, once its first run has been recorded."""
+    def with_known_values(self) -> list[Trial]:
+        """Return the runs of the first pass that do not wait for a test of values."""
+        untested = {test.subject for test in self.value_tests()}
         return [
             trial
-            for trial in self.openings()
-            if trial.words == self._plans[trial.subject].pattern_names[0]
-            if trial.pattern_key in self._state.runs_by_shape
+            for trial in self.first_pass()
+            if trial.subject not in untested or not self._plans[trial.subject].pattern_of(trial.words).varies_values
         ]
-
-    def openings_unless_long_outage_is_next(self) -> Iterator[Trial]:
-        """Yield the remaining opening runs up to the long outage, or all of them once it has run."""
-        return takewhile(lambda trial: not _is_long_outage(trial), self.openings())
 
     def first_tries(self) -> Iterator[Trial]:
         """Yield the remaining runs that test whether the client supports a workload."""
@@ -192,27 +131,28 @@ class PatternSearch:
                 choice = plan.with_all_values(workload, is_long=tests > 0)
                 yield Trial("values", number, replace(choice, recovery_seconds=plan.quiet_seconds), workload)
 
-    def trials(self) -> Iterator[Trial]:
-        """Yield the next randomized runs."""
-        for trial in chain.from_iterable(map(self._randomized_trials, range(len(self._plans)))):
-            is_known = trial.pattern_key in self._state.shapes_with_findings
-            if not is_known and not self._plans[trial.subject].subject.why_impossible(trial.choice):
-                yield trial
+    def trials(self, running: Collection[Trial] = ()) -> Iterator[Trial]:
+        """Yield the next few random runs of each system. Each takes a while to generate."""
+        for subject in range(len(self._plans)):
+            busy = {
+                trial.number
+                for trial in running
+                if trial.subject == subject and trial.purpose == "shape" and not trial.is_first_pass
+            }
+            yield from islice(self._random_trials(subject, busy), _SINGLE_PATTERN_EVERY)
 
-    def _randomized_trials(self, subject: int) -> Iterator[Trial]:
-        workloads = self.workloads()
-        first = self._state.draws_by_subject.get(subject, self._state.draws)
+    def _random_trials(self, subject: int, busy: Collection[int]) -> Iterator[Trial]:
+        plan = self._plans[subject]
+        workloads = [workload for number, workload in self.workloads() if number == subject]
+        first = self._state.draws_by_subject.get(subject, 0)
         for number in range(first, first + _MAX_SKIPPED) if workloads else ():
-            if workloads[number % len(workloads)][0] == subject:
-                yield self.randomized(number)
-
-    def give_back(self, trials: Sequence[Trial]) -> None:
-        """Make the next invocation repeat runs that were interrupted, even if later runs of the plan are complete."""
-        for trial in trials:
-            if trial.purpose == "shape" and not trial.is_first_pass:
-                self._state.draws = min(self._state.draws, trial.number)
-                if trial.number < self._state.draws_by_subject.get(trial.subject, 0):
-                    self._state.draws_by_subject[trial.subject] = trial.number
+            if number not in busy:
+                run = randomized_run(plan, workloads, number)
+                trial = Trial("shape", subject, run.choice, run.pattern, number)
+                if trial.pattern_key not in self._state.shapes_with_findings and not plan.subject.why_impossible(
+                    run.choice
+                ):
+                    yield trial
 
     def record(self, trial: Trial, outcome: RunOutcome) -> None:
         if trial.purpose == "values":
@@ -224,7 +164,7 @@ class PatternSearch:
             self._state.first_tries[trial.pattern_key] = "" if has_passed else outcome.reason
         else:
             for tried in tried_patterns(trial, outcome):
-                self._count_pattern(tried, outcome if tried is trial else replace(outcome, missed_chance=""))
+                self._count_pattern(tried, outcome)
 
     def try_again(self, trial: Trial, outcome: RunOutcome) -> None:
         """Take back the count of a run's patterns, because its finding may have hidden what they do."""
@@ -234,33 +174,78 @@ class PatternSearch:
         state.shapes_with_findings = [key for key in state.shapes_with_findings if key not in keys]
 
     def with_later_patterns(self, trial: Trial, running: Collection[Trial], seconds_left: float) -> Trial:
-        """Return the first run of a pattern with other untried patterns as its later stages, if that saves time."""
-        busy = {key for other in running for key in other.pattern_keys}
-        untried = [other for other in self.of_untried_patterns() if other.pattern_key not in busy]
-        if trial not in untried:
+        """Return the run of a pattern with further patterns as its episodes. A system's first run has only the opening."""
+        plan = self._plans[trial.subject]
+        if not (trial.is_first_pass and trial.confirms is None and _may_share_run(plan, trial)):
             return trial
-        return with_later_patterns(self._plans[trial.subject], trial, untried, seconds_left)
+        busy = {pattern.pattern_key for other in (trial, *running) for pattern in (other, *other.later)}
+        failover_seconds = plan.learned.failover_seconds or 0.0
+        is_first = trial.subject not in self._state.seconds_by_subject
+        for later in self.openings() if is_first else self.with_known_values():
+            is_full = expected_seconds(trial.choice, failover_seconds) >= min(plan.run_seconds, seconds_left)
+            if is_full or any(leaves_trace(fault) for fault, _ in trial.choice.named_faults):
+                break
+            can_follow = later.pattern_key not in busy and _can_follow(plan, trial, later)
+            if can_follow and (choice := plan.extended(trial.choice, later.choice)):
+                trial = replace(trial, choice=choice, later=(*trial.later, later))
+        return trial
 
     def _count_pattern(self, trial: Trial, outcome: RunOutcome) -> None:
         state = self._state
         key = trial.pattern_key
         if not trial.is_first_pass:
-            state.draws = max(state.draws, trial.number + 1)
-            if trial.number >= state.draws_by_subject.get(trial.subject, math.inf):
-                state.draws_by_subject[trial.subject] = trial.number + 1
+            state.draws_by_subject[trial.subject] = max(state.draws_by_subject.get(trial.subject, 0), trial.number + 1)
         state.runs_by_shape[key] = state.runs_by_shape.get(key, 0) + 1
         deserves_second_try = outcome.verdict == "unknown" and outcome.set_aside != "untracked"
         if deserves_second_try and key not in state.undecided_shapes:
             state.undecided_shapes.append(key)
         if trial.words == BALLAST_RUN:
             self._plans[trial.subject].learned.ballast = outcome.ballast
-        if outcome.missed_chance:
-            state.misses_by_shape[key] = state.misses_by_shape.get(key, 0) + 1
+
+
+def randomized_run(plan: Plan, workloads: Sequence[str], number: int) -> GeneratedRun:
+    """Return the random run with this number. If the campaign has limits, every third run is one of its cases."""
+    rng = plan.rng_for("random", number)
+    workload = workloads[(number + number // _SINGLE_PATTERN_EVERY) % len(workloads)]
+    if plan.subject.require and number % LIMITS_EVERY == 0:
+        return plan.with_limits(workload, number // LIMITS_EVERY, rng)
+    turns, position = divmod(number + 1, _SINGLE_PATTERN_EVERY)
+    choice = random_run(plan, workload, number - turns, rng) if position else None
+    return GeneratedRun(choice.faults_name, choice) if choice else plan.random_pattern(workload, rng)
+
+
+def _may_share_run(plan: Plan, trial: Trial) -> bool:
+    """Return whether a run has a pattern without a promotion. The campaign's own faults keep their times."""
+    is_pattern = bool(plan.pattern_of(trial.words).faults) and trial.words not in plan.subject.campaign_faults
+    return is_pattern and is_episodic(trial.choice) and PROMOTION not in trial.choice.fault_kinds
+
+
+def _can_follow(plan: Plan, first: Trial, later: Trial) -> bool:
+    """Return whether a pattern loses nothing if it gets the workload and the used cluster of another."""
+
+    def setting(trial: Trial) -> tuple[object, ...]:
+        choice = trial.choice
+        # Tracing would slow the other episodes down.
+        is_traced = choice.loses_power or any(
+            fault_traits(name).intercepts_disk_calls for name, _ in choice.named_faults
+        )
+        return trial.subject, choice.replicas, choice.has_maintenance and not is_traced, is_traced
+
+    pattern = plan.pattern_of(later.words)
+    needs_own_workload = (
+        pattern.varies_values or pattern.best_workload == later.choice.workload != first.choice.workload
+    )
+    return (
+        _may_share_run(plan, later)
+        and not (pattern.begins_empty or needs_own_workload)
+        and setting(first) == setting(later)
+    )
 
 
 def tried_patterns(trial: Trial, outcome: RunOutcome) -> list[Trial]:
-    """Return the runs of single patterns that a run stands for. It may have ended before its later stages."""
-    return [trial, *completed_patterns(trial, outcome.injections)] if trial.purpose == "shape" else []
+    """Return the runs of single patterns that a run stands for. It may have ended before its later episodes."""
+    played = count_played(trial.choice, outcome.injections)
+    return [trial, *trial.later][: max(1, played)] if trial.purpose == "shape" else []
 
 
 def with_verdict(value_test: Trial) -> Trial:
@@ -268,97 +253,6 @@ def with_verdict(value_test: Trial) -> Trial:
     return replace(value_test, purpose="shape", words=f"values of {value_test.words}", is_first_pass=True)
 
 
-def _is_long_outage(trial: Trial) -> bool:
-    return trial.words in PATTERNS and PATTERNS[trial.words].is_heavy
-
-
 def has_only_stale_reads(trial: Trial, outcome: RunOutcome) -> bool:
     """Return whether a violation is so mild that the same workload and faults may still reveal a worse one."""
     return {damage.guarantee for damage in damage_of(trial, outcome)} == {READS_CURRENT}
-
-
-def catch_up_trials(plan: Plan, state: SearchState, subject: int) -> Iterator[Trial]:
-    """Yield the remaining runs for the system with the index `subject`."""
-    results = [run.guarantees for run in state.runs if run.subject == subject and run.guarantees]
-    for kind, run in CATCH_UP_RUNS.items():
-        has_leader = "leader" not in plan.missing_roles
-        is_needed = _needs_follower(results, kind) or (not has_leader and _may_have_spared_leader(results, kind))
-        if f"{subject} {run.name}" in state.runs_by_shape or not is_needed:
-            continue
-        stages = run.stages if has_leader else _in_turn(run.stages[-1], _replicas_of(plan))
-        name = run.name if has_leader else run.name_without_leader
-        if choice := plan.with_pattern(name, _as_pattern(stages)):
-            yield Trial("shape", subject, choice, run.name, is_first_pass=True, is_opening=True)
-
-
-def _needs_follower(results: Sequence[RunGuarantees], kind: str) -> bool:
-    """Return whether no replica has had to catch up, and a run has shown that this takes another target."""
-    cell = (REPLICAS_RECOVER, kind)
-    tests = [test for result in results for test in result.tests if (test.guarantee, test.faults) == cell]
-    missed = [test for result in results for test in result.missed if (test.guarantee, test.faults) == cell]
-    damage = [item for result in results for item in result.damage if item.guarantee == REPLICAS_RECOVER]
-    decided = (test.met for test in tests if test.outcome != "unknown")
-    if any(not (met and met.is_zero(MISSED_WRITES)) for met in decided) or any(kind in item.faults for item in damage):
-        return False
-    reasons = {test.reason for test in tests} | {test.reason for test in missed}
-    has_zero = any(kind in result.met and result.met[kind].is_zero(MISSED_WRITES) for result in results)
-    return has_zero or not reasons.isdisjoint((MISSED_WRITES, REACHED_DATA.name))
-
-
-def _may_have_spared_leader(results: Sequence[RunGuarantees], kind: str) -> bool:
-    """Return whether a guarantee has held only in runs that did not hit each replica."""
-    held = [test for result in results for test in result.tests if test.faults == kind and test.outcome == "held"]
-    spared = {test.guarantee for test in held if test.met and SPARED_LEADER.limits(test.guarantee, kind, test.met)}
-    return bool(spared - {test.guarantee for test in held if test.met and test.met[LEADER_HITS]})
-
-
-def _replicas_of(plan: Plan) -> Sequence[str]:
-    case = plan.subject.case(plan.without_faults(plan.subject.first_workload))
-    return members_behind_routers(plan.subject.system, case)
-
-
-def _in_turn(stage: Faults, replicas: Sequence[str]) -> list[Faults]:
-    return [{fault: {**options, "target": replica} for fault, options in stage.items()} for replica in replicas]
-
-
-def _as_pattern(stages: Sequence[Faults]) -> FaultPattern:
-    first, *later = stages
-    faults = {
-        fault: {name: value for name, value in options.items() if name != "for_seconds"}
-        for fault, options in first.items()
-    }
-    return FaultPattern(faults, longest_seconds(first), later)
-
-
-def strengthening_trials(plan: Plan, state: SearchState, subject: int, planned: Sequence[Trial]) -> Iterator[Trial]:
-    """Yield the remaining runs for the system with the index `subject`. `planned` is its first pass."""
-    table = table_of_search(state, subject, "")
-    for row in table.rows if table else ():
-        for cell in row.cells:
-            name = f"{faults_in_plural(cell.faults)} after more operations"
-            if f"{subject} {name}" in state.runs_by_shape or cell.met is None:
-                continue
-            if not needs_more_work(row.guarantee, cell.faults, cell.met):
-                continue
-            earned = _patterns_that_held(state, subject, row.guarantee, cell.faults)
-            similar = (
-                trial for trial in planned if has_plain_schedule(trial) and cell.faults in trial.choice.fault_kinds
-            )
-            for trial in sorted(similar, key=lambda trial: trial.words not in earned):
-                choice = with_longer_start(trial.choice, _EXTRA_SECONDS)
-                is_possible = choice.seconds <= plan.subject.max_seconds and not plan.subject.why_impossible(choice)
-                if is_possible and trial.pattern_key not in state.shapes_with_findings:
-                    yield Trial("shape", subject, replace(choice, seed=choice.seed + 1), name, is_first_pass=True)
-                    break
-
-
-def _patterns_that_held(state: SearchState, subject: int, guarantee: str, kind: str) -> set[str]:
-    return {
-        pattern
-        for run in state.runs
-        if run.subject == subject and run.guarantees
-        if any(
-            (test.guarantee, test.faults, test.outcome) == (guarantee, kind, "held") for test in run.guarantees.tests
-        )
-        for pattern in run.patterns
-    }

@@ -1,4 +1,4 @@
-"""Reads `playbook.yaml`, which lists the fault patterns and the triggered faults that a search tries."""
+"""Reads `playbook.yaml`, which lists the fault patterns and the runs at crash points that a search tries."""
 
 from __future__ import annotations
 
@@ -39,27 +39,20 @@ class FaultPattern(NamedTuple):
     """Whether the first fault precedes the clients. Needs `once_for_seconds`."""
     pause_seconds: float = 0.0
     """The time before the stages of `afterwards`, if it must not be shortened."""
+    hits_each_replica: bool = False
+    """Whether the faults hit each replica in turn if the leader is unknown. Needs `once_for_seconds`."""
+
+    @property
+    def all_faults(self) -> list[tuple[str, Mapping[str, Any]]]:
+        return [fault for stage in (self.faults, *self.afterwards) for fault in stage.items()]
 
     @property
     def has_crashes(self) -> bool:
-        stages = (self.faults, *self.afterwards)
-        return any(fault_traits(fault).category == "crash" for stage in stages for fault in stage)
+        return any(fault_traits(fault).category == "crash" for fault, _ in self.all_faults)
 
     @property
     def needs_followers(self) -> bool:
         return any("follower" in options.values() for options in self.faults.values())
-
-
-class Reaction(NamedTuple):
-    """A fault to inject in response to a trigger event."""
-
-    words: str
-    fault: str
-    options: OptionsByName
-    keeps_faults: bool
-    """Whether to keep the faults of the run in which the trigger event was seen. Many events occur only after such faults."""
-    is_alone: bool = False
-    """Whether the run has a single replica, so that no peer can mask lost data."""
 
 
 class PointRun(NamedTuple):
@@ -86,15 +79,6 @@ class PointRun(NamedTuple):
         return bool(self.has_ballast or self.clean_stops or self.state)
 
 
-class CatchUpRun(NamedTuple):
-    """A run in which a follower has to catch up."""
-
-    name: str
-    name_without_leader: str
-    stages: Sequence[Faults]
-    """Faults with `for_seconds`, one after the other. In a system without a leader, the last hits each replica in turn."""
-
-
 def _read_patterns(section: str) -> dict[str, FaultPattern]:
     """Read the patterns in a section of the playbook. A pattern without other fields may list only its faults."""
     return {
@@ -103,27 +87,25 @@ def _read_patterns(section: str) -> dict[str, FaultPattern]:
     }
 
 
-CATCH_UP_RUNS = {kind: CatchUpRun(**fields) for kind, fields in _PLAYBOOK["catch_up_runs"].items()}
 POINT_RUNS = {name: PointRun(**fields) for name, fields in _PLAYBOOK["point_runs"].items()}
 PATTERNS = _read_patterns("patterns")
 OPTIONAL_PATTERNS = _read_patterns("optional_patterns")
 MILD_LATENCY = _read_patterns("mild_latency")
 LATE_TAKEOVER = _read_patterns("late_takeover")
 PROMOTIONS = _read_patterns("promotions")
+FENCED_PROMOTIONS = _read_patterns("fenced_promotions")
 (BALLAST_RUN,) = _PLAYBOOK["ballast_run"]
 BALLAST_PATTERNS = [FaultPattern(**fields) for fields in _PLAYBOOK["ballast_run"][BALLAST_RUN]]
 FIRST_OF_THEIR_KIND: Sequence[str] = _PLAYBOOK["first_of_their_kind"]
-SINGLE_OUTAGES: Sequence[str] = _PLAYBOOK["single_outages"]
 CLUSTER_PATTERNS = frozenset(_PLAYBOOK["cluster_patterns"])
 FAULTS_BETWEEN_REPLICAS = frozenset(_PLAYBOOK["between_replicas"])
 FAULT_BY_STEP: Mapping[str, str] = _PLAYBOOK["steps"]
 """The fault that loses a `request`, and the fault that loses a `response`."""
-DEFAULT_FAULTS = frozenset(
-    fault for pattern in PATTERNS.values() for stage in (pattern.faults, *pattern.afterwards) for fault in stage
-).union(FAULT_BY_STEP.values())
+DEFAULT_FAULTS = {fault for pattern in PATTERNS.values() for fault, _ in pattern.all_faults} | {*FAULT_BY_STEP.values()}
 """The faults that a search tries even if neither the campaign nor the description names them."""
-REACTIONS = {kind: [Reaction(**fields) for fields in listed] for kind, listed in _PLAYBOOK["reactions"].items()}
-"""The faults to try for each kind of trigger event (`file` or `log`), in order."""
+RANDOM_RUN = "random episodes"
+ONE_KEY = {"processes_per_key": 12}
+"""The workload options with which all clients of a random run share their busy key."""
 
 
 def service_patterns(services: Sequence[str], section: str = "service_patterns") -> dict[str, FaultPattern]:

@@ -7,7 +7,8 @@
 
 # For maintainers: adding a fault pattern
 #
-# A fault pattern combines existing faults. The code also calls it a shape.
+# A fault pattern is a fixed episode of existing faults. The code also calls it a shape. Random episodes are made of the faults
+# of the patterns, so add a pattern only for a new fault, or for a situation that `random_episodes.py` cannot generate.
 #
 # 1. Add the pattern under `patterns` if every system should survive it, and otherwise under `optional_patterns`. Patterns
 #    are tried roughly in the order of this file, so add it near the end, unless it finds a known bug sooner.
@@ -32,13 +33,34 @@
 patterns:
   the leader is isolated:
     partition: {shape: isolate, target: leader}
+  the leader is paused:
+    pause: {target: leader}
+  several failovers:  # many bugs are races during a failover
+    faults: {partition: {shape: isolate, target: leader}}
+    once_for_seconds: 4
+    afterwards: [&isolation {partition: {shape: isolate, target: leader, for_seconds: 4}}, *isolation]
+    best_workload: register
+  a follower is isolated silently:  # requests time out, whereas the long partitions refuse them at once
+    faults: {partition: {shape: isolate, target: follower, block: drop}}
+    once_for_seconds: 3
+    hits_each_replica: true
+  a follower is paused: {faults: {pause: {target: follower}}, once_for_seconds: 2, hits_each_replica: true}
+  a follower is killed: {faults: {kill: {target: follower, power: false}}, once_for_seconds: 2, hits_each_replica: true}
   the leader is isolated for long:
     faults: {partition: {shape: isolate, target: leader}}
     once_for_seconds: 22
     is_heavy: true
+    best_workload: register
     afterwards: [&restart-all {kill: {target: all, for_seconds: 0.5}}]
-  the leader is paused:
-    pause: {target: leader}
+  clean stops and crashes:
+    faults: {restart: {target: all, rolling: false}}
+    once_for_seconds: 0.1
+    begins_empty: true
+    afterwards:
+      - *restart-all
+      - &stop-all {restart: {target: all, rolling: false, for_seconds: 0.1}}
+      - *restart-all
+      - *stop-all  # only the last restart of a run shows that the replicas recover from its kind
   several restarts:
     faults: {kill: {target: leader}}
     once_for_seconds: 6
@@ -46,11 +68,15 @@ patterns:
     afterwards: [&failover {kill: {target: leader, for_seconds: 4}}, *restart-all]
   unreliable links between replicas:
     faults: {lose-response: {links: replicas, share: 0.05}}
-    once_for_seconds: 5
+    once_for_seconds: 3
     afterwards:
       - lose-response: {links: replicas, share: 0.02, connection: hang, for_seconds: 3}
       - reset: {links: replicas, target: all, share: 0.05, for_seconds: 3}
-      - {packet-duplicate: {for_seconds: 3}, packet-reorder: {for_seconds: 3}}
+      - {packet-duplicate: {for_seconds: 1.5}, packet-reorder: {for_seconds: 1.5}}
+  requests between replicas arrive late:  # after newer ones, on other connections
+    faults: {lose-response: {late: true, links: replicas, target: all, share: 0.1}}
+    once_for_seconds: 2
+    afterwards: [lose-response: {late: true, links: replicas, target: all, share: 0.2, connection: hang, for_seconds: 2}]
   several pauses:  # replies arrive after their requests have timed out, and earlier leaders return to power
     faults: {pause: {target: leader}}
     once_for_seconds: 4
@@ -58,21 +84,18 @@ patterns:
     best_workload: register
   several bridges:  # a single random bridge may separate only followers, which need not talk
     faults: {partition: {shape: bridge}}
-    once_for_seconds: 6
-    afterwards: [&bridge {partition: {shape: bridge, for_seconds: 4}}, *bridge]
-  a restart after outages of a follower:
-    faults: {partition: {shape: isolate, target: follower}}
     once_for_seconds: 4
-    afterwards:
-      - pause: {target: follower, for_seconds: 3}
-      - kill: {target: follower, for_seconds: 6}
-      - *restart-all  # just after the follower has caught up
+    afterwards: [{partition: {shape: bridge, for_seconds: 4}}]
+  a restart after outages of a follower:
+    faults: {kill: {target: follower}}
+    once_for_seconds: 6
+    afterwards: [*restart-all]  # just after the follower has caught up
   rising latency between replicas:  # `of_failover` is the latency as a fraction of the measured failover time
     faults: {latency: {of_failover: 0.1}}
-    once_for_seconds: 4
+    once_for_seconds: 3
     afterwards:
-      - latency: {target: leader, of_failover: 0.3, for_seconds: 4}
-      - latency: {target: leader, of_failover: 0.8, for_seconds: 5}
+      - latency: {target: leader, of_failover: 0.3, for_seconds: 3}
+      - latency: {target: leader, of_failover: 0.8, for_seconds: 4}
   a follower is down for long:
     faults: {kill: {target: follower}}
     once_for_seconds: 22
@@ -122,22 +145,12 @@ patterns:
   the leader loses power:
     faults: {kill: {target: leader, power: true}}
     once_for_seconds: 6
-  a follower is isolated silently:  # requests time out, whereas the long partitions refuse them at once
-    faults: {partition: {shape: isolate, target: follower, block: drop}}
-    once_for_seconds: 4
+  a follower loses power: {faults: {kill: {target: follower, power: true}}, once_for_seconds: 2, hits_each_replica: true}
   a replica takes over after a power loss:  # the old leader cannot repair the others
     faults: {partition: {shape: isolate, target: leader}, kill: {target: all, power: true, for_seconds: 0.5}}
     once_for_seconds: 6
     overlap_at: 0.05
-  clean stops and crashes:
-    faults: {restart: {target: all, rolling: false}}
-    once_for_seconds: 0.1
-    begins_empty: true
-    afterwards:
-      - *restart-all
-      - &stop-all {restart: {target: all, rolling: false, for_seconds: 0.1}}
-      - *restart-all
-      - *stop-all  # only the last restart of a run shows that the replicas recover from its kind
+  all stop cleanly: {faults: {restart: {target: all, rolling: false}}, once_for_seconds: 0.1}
 
 # A search with the SQL client begins with these patterns, which last their whole time. On one machine, replicas lag too little
 # for most anomalies between them.
@@ -173,6 +186,12 @@ promotions:
     faults: {promote: {after: switchover}}
     once_for_seconds: 8
 
+# This pattern is added if the description has `fences_old_primary`.
+fenced_promotions:
+  a promotion while the primary is running:
+    faults: {promote: {after: nothing}}
+    once_for_seconds: 6
+
 # If `accept` lists the losses of a takeover, the opening has all `promotions`, or else this pattern. The follower has
 # had time to catch up, so that the entry cannot cover what it lacks.
 late_takeover:
@@ -190,30 +209,7 @@ ballast_run:
     - {faults: {restart: {}}, once_for_seconds: 0.5}
 
 # After the first pattern, a search tries one pattern for each other kind of fault. It prefers these, in this order.
-first_of_their_kind: [all are restarted, all lose power, the leader is paused]
-# These patterns follow in a system with several replicas. No replica misses a write while all are down.
-single_outages: [the leader is killed, the leader loses power, a follower is isolated silently]
-
-# The runs in which a replica has to catch up, by kind of fault. The keys are the fields of `CatchUpRun`.
-catch_up_runs:
-  network:
-    name: a follower is isolated
-    name_without_leader: each replica is isolated in turn
-    stages: [{partition: {shape: isolate, target: follower, for_seconds: 6}}]
-  pause:
-    name: a follower is paused
-    name_without_leader: each replica is paused in turn
-    stages: [{pause: {target: follower, for_seconds: 6}}]
-  crash:
-    name: a follower is killed
-    name_without_leader: each replica is killed in turn
-    stages: [{kill: {target: follower, power: false, for_seconds: 6}}]
-  power loss:  # only the leader is sure to have data, which shows whether a power loss reaches it
-    name: the leader loses power, and then a follower
-    name_without_leader: each replica loses power in turn
-    stages:
-      - kill: {target: leader, power: true, for_seconds: 0.5}
-      - kill: {target: follower, power: true, for_seconds: 6}
+first_of_their_kind: [all are restarted, all lose power, the leader is paused, all stop cleanly]
 
 # Many systems do not promise to survive these faults. They are tried only if the campaign lists them under `faults`, or the
 # description under `survives`.
@@ -263,7 +259,7 @@ router_patterns:
   the router {} is killed:
     kill: {power: false}
 
-# In `patterns` and `reactions`, these faults affect only the links between replicas, which many applications do not use.
+# In `patterns`, these faults affect only the links between replicas, which many applications do not use.
 between_replicas: [partition, packet-loss, latency, lose-response]
 
 # An application is not told that these patterns are impossible, because they are meant for clusters.
@@ -273,24 +269,11 @@ cluster_patterns:
   - the leader is replaced
   - a member is replaced during a partition
   - unreliable links between replicas
+  - requests between replicas arrive late
   - rising latency between replicas
 
 # The faults that lose a single message of a request. See `steps.py`.
 steps: {request: reset, response: lose-response}
-
-# The faults to inject when a replica changes a file or logs a line. The keys are the fields of `Reaction`.
-reactions:
-  file:
-    - {words: the only replica is killed, fault: kill, options: {for_seconds: 0.5}, keeps_faults: false, is_alone: true}
-    - &kill {words: killed, fault: kill, options: {for_seconds: 0.5}, keeps_faults: true}
-    - {words: all lose power, fault: kill, options: {target: all, power: true, for_seconds: 0.5}, keeps_faults: false}
-    - &kill-all {words: all are killed, fault: kill, options: {target: all, for_seconds: 0.5}, keeps_faults: true}
-    - &pause {words: paused, fault: pause, options: {for_seconds: 5}, keeps_faults: true}
-  log:
-    - *kill
-    - {words: isolated, fault: partition, options: {shape: isolate, for_seconds: 5}, keeps_faults: true}
-    - *pause
-    - *kill-all
 
 # The runs that crash replicas at every crash point in turn. The keys are the fields of `PointRun`. Other replicas can repair
 # and hide damage, so most of these runs leave none running. `is_alone` starts a single replica even of a cluster, and the

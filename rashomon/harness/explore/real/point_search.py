@@ -43,10 +43,6 @@ class PointSearch:
         reasons = [self.plans[subject].subject.why_impossible(choice) for choice in choices]
         return reasons[0] if reasons and all(reasons) else None
 
-    def has_points(self, subject: int) -> bool:
-        """Return whether crash points were seen, or may still be."""
-        return bool(self.coverage(subject).seen) or any(self._candidates(subject))
-
     def coverage(self, subject: int) -> PointCoverage:
         return sum((self._progress(subject, name).coverage for name in POINT_RUNS), PointCoverage())
 
@@ -72,8 +68,7 @@ class PointSearch:
 
     def _candidates(self, subject: int) -> Iterator[Trial]:
         plan = self.plans[subject]
-        has_files = any(event.subject == subject and "file" in event.trigger for event in self.state.moments)
-        if plan.subject.system.has_local_files and not has_files:
+        if plan.subject.system.has_local_files and not plan.learned.changes_files:
             return
         seconds = RUN_SECONDS if self.state.point_runs else _FIRST_RUN_SECONDS
         for name in POINT_RUNS:

@@ -2,7 +2,7 @@
 
     control     without the steps or crash points, and without partly written files; if the finding recurs,
                 none of them is its cause
-    isolation   with fewer steps or points, or with a single stage; a candidate is kept as soon as it shows the finding
+    isolation   with fewer steps or points, or with a single episode; a candidate is kept as soon as it shows the finding
                 then without partly written files, if the run has any
     repetition  unchanged, to measure in how many of `REPETITIONS` runs the finding occurs
     reduction   smaller in any other way; a candidate is kept if it shows the finding as often
@@ -17,10 +17,10 @@ from itertools import islice
 
 from rashomon.harness.explore.real.candidates import (
     ReductionCandidate,
+    episode_candidates,
     partial_writes_control,
     point_candidates,
     smaller_versions,
-    stage_candidates,
     step_candidates,
 )
 from rashomon.harness.explore.real.findings import count_attempt, use_as_example
@@ -48,7 +48,7 @@ def _next_isolation(finding: RealFinding, subject: Subject) -> ReductionCandidat
     elif finding.points and finding.best.choice.points:
         candidates = point_candidates(finding, finding.points, subject)
     else:
-        candidates = stage_candidates(finding)
+        candidates = episode_candidates(finding)
     candidate = next(islice(candidates, finding.reduction.tried, None), None)
     return None if candidate is None or subject.why_impossible(candidate.choice) else candidate
 

@@ -9,16 +9,15 @@ import os
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from rashomon.harness.explore.real.episodes import episodes_with
 from rashomon.harness.explore.real.findings import sighting_in, use_as_example
 from rashomon.harness.explore.real.reduce import next_candidate, record_attempt
 from rashomon.harness.explore.real.sightings import may_be_load
-from rashomon.harness.explore.real.stages import stages_with
 from rashomon.harness.explore.real.state import Purpose, RealFinding, SearchState, SuspectedPoints
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.trials import ISOLATING, RunOutcome, Trial
 
 _REPETITIONS_AT_ONCE = 3
-_MAX_SUSPECTED_STAGES = 4
 
 
 class Repeats:
@@ -34,14 +33,16 @@ class Repeats:
 
     def step_isolations(self) -> Iterator[Trial]:
         trials = self._next_runs(self._state.distinct_findings())
-        return (trial for trial in trials if trial.purpose in ("control", "isolation"))
+        return (
+            trial for trial in trials if trial.purpose in ISOLATING and self._state.findings[trial.number].isolation
+        )
 
-    def point_isolations(self) -> Iterator[Trial]:
-        """Yield the runs that isolate crash points, and the first repetitions at isolated points."""
+    def isolations(self) -> Iterator[Trial]:
+        """Yield the runs that isolate episodes or crash points, and the first repetitions at isolated points."""
         for trial in self._next_runs(self._state.distinct_findings()):
             finding = self._state.findings[trial.number]
             is_at_points = finding.points and finding.points.crashes and finding.best.choice.points
-            if trial.purpose == "point isolation" or (is_at_points and finding.best.tried < _REPETITIONS_AT_ONCE):
+            if trial.purpose in ISOLATING or (is_at_points and finding.best.tried < _REPETITIONS_AT_ONCE):
                 yield trial
 
     def trials(self) -> Iterator[Trial]:
@@ -87,21 +88,18 @@ class Repeats:
                 use_as_example(known, outcome, sighting)
 
     def note_suspects(self, trial: Trial, outcome: RunOutcome) -> None:
-        """Begin the isolation of the findings that this run has discovered at crash points, or in one of its stages."""
+        """Begin the isolation of the findings that this run has discovered at crash points, or in one of its episodes."""
         for finding in self._state.findings:
-            if finding.best.choice == trial.choice and trial.choice.stages and not finding.best.tried:
+            if finding.best.choice == trial.choice and trial.choice.episodes and not finding.best.tried:
                 damage = sighting_in(finding, trial, outcome)
                 injections = outcome.suspected_injections.get(damage.finding, []) if damage else []
-                finding.reduction.suspected_stages = _likeliest_first(stages_with(trial.choice, injections) or [0])
+                # A proof begins with the affected write, and ends in the episode after which the damage first showed.
+                spanned = episodes_with(trial.choice, injections) or [0]
+                finding.reduction.suspected_episodes = list(dict.fromkeys([spanned[-1], spanned[0]]))
             is_new = finding.points is None and finding.best.choice == trial.choice and trial.choice.points
             sighting = sighting_in(finding, trial, outcome) if is_new else None
             if sighting and (suspects := outcome.suspects.get(sighting.finding)):
                 finding.points = SuspectedPoints(suspects=suspects)
-
-
-def _likeliest_first(stages: Sequence[int]) -> list[int]:
-    """Order the stages that a proof spans. It begins with the affected write, and ends where the damage first showed."""
-    return list(dict.fromkeys([stages[0], *reversed(stages)]))[:_MAX_SUSPECTED_STAGES]
 
 
 def _is_run_of(finding: RealFinding, trial: Trial) -> bool:

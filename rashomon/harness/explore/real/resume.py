@@ -37,7 +37,6 @@ from rashomon.harness.explore.real.choice import (
     Allowances,
     FaultItem,
     RunChoice,
-    schedule_of,
     split_named,
 )
 from rashomon.harness.explore.real.earlier_formats import (
@@ -48,10 +47,18 @@ from rashomon.harness.explore.real.earlier_formats import (
     has_guessed_program_changed,
     read_state,
 )
+from rashomon.harness.explore.real.episodes import has_whole_episodes
 from rashomon.harness.explore.real.folding import fold_runs
 from rashomon.harness.explore.real.loaded_files import changed_files, directory_to_observe
 from rashomon.harness.explore.real.plan import KEY_OPTIONS, VALUE_OPTIONS
-from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, MILD_LATENCY, OPTIONAL_PATTERNS, PROMOTIONS
+from rashomon.harness.explore.real.playbook import (
+    DEFAULT_FAULTS,
+    FENCED_PROMOTIONS,
+    MILD_LATENCY,
+    ONE_KEY,
+    OPTIONAL_PATTERNS,
+    PROMOTIONS,
+)
 from rashomon.harness.explore.real.point_runs import MANY_SINGLE_WRITES
 from rashomon.harness.explore.real.programs import digest_programs
 from rashomon.harness.explore.real.saved_runs import find_run
@@ -355,7 +362,7 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
     fold_runs(saved)
     state = saved.model_copy(deep=True)
     findings = [*state.findings, *(earlier.finding for earlier in state.earlier_findings)]
-    numbers = {item.subject for items in (state.runs, findings, state.moments) for item in items}
+    numbers = {item.subject for items in (state.runs, findings) for item in items}
     numbers |= {sighting.key.subject for sighting in state.sightings}
     first_workloads = {f"{number} {subject.first_workload}" for number, subject in enumerate(subjects)}
     if not numbers <= set(range(len(subjects))) or first_workloads & state.first_tries.keys():
@@ -367,11 +374,6 @@ def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: P
         subject = subjects[executed.subject]
         repeat = executed.due_repeat and fit_choice(executed.due_repeat, subject)
         executed.due_repeat = None if repeat is None or subject.why_impossible(repeat) else repeat
-    for event in state.moments:
-        choice = fit_choice(event.seen_in, subjects[event.subject])
-        if choice is None or event.trigger.keys() not in ({"log"}, {"file", "is"}):
-            return None
-        event.seen_in = choice
     runs: list[tuple[int, DamageSighting | Version]] = [
         (sighting.key.subject, sighting) for sighting in state.sightings
     ]
@@ -526,7 +528,7 @@ def _fit(saved: RunChoice, subject: Subject, has_campaign_changed: bool) -> RunC
         recovery_seconds=None if "recovery_seconds" in subject.fixed_keys else saved.recovery_seconds,
         faults=faults,
         faults_name=saved.faults_name,
-        stages=saved.stages if all("at_seconds" in schedule_of(item) for item in faults) else [],
+        episodes=saved.episodes if has_whole_episodes(replace(saved, faults=faults)) else [],
         network=saved.network if saved.network in subject.networks else None,
         skips_idle_time=subject.entry.get("skip_idle_time", saved.skips_idle_time),
         has_maintenance=saved.has_maintenance and subject.allows_maintenance,
@@ -546,7 +548,9 @@ def _kinds_that_may_overlap(faults: list[FaultItem]) -> list[str]:
 def _workload_options(name: str, options: dict[str, Any], subject: Subject) -> dict[str, Any]:
     stated = subject.workloads[name]
     matching = [choice for choice in stated if all(options.get(key) == value for key, value in _plain(choice).items())]
-    chosen = {key: value for key, value in _CHOSEN_OPTIONS.items() if key in options and options[key] == value}
+    chosen = {
+        key: value for key, value in (*_CHOSEN_OPTIONS.items(), *ONE_KEY.items()) if (key, value) in options.items()
+    }
     if "value_kinds" in options and all(map(VALUE_OPTIONS.isdisjoint, stated)):
         chosen["value_kinds"] = options["value_kinds"]
     if BALLAST_MIB in options and not any(BALLAST_MIB in choice for choice in stated):
@@ -586,17 +590,16 @@ def _has_own_options(fault: str, options: dict[str, Any], subject: Subject) -> b
 
     Other options cannot be trusted, because an option may be a script, or the version of a program to start.
     """
-    patterns = (OPTIONAL_PATTERNS | PROMOTIONS | MILD_LATENCY).values()
-    stages = [stage for pattern in patterns for stage in (pattern.faults, *pattern.afterwards)]
-    chosen = [stage.get(fault, {}) for stage in stages]
+    patterns = (OPTIONAL_PATTERNS | PROMOTIONS | FENCED_PROMOTIONS | MILD_LATENCY).values()
+    chosen = [options for pattern in patterns for name, options in pattern.all_faults if name == fault]
     declared = subject.declared_options(fault)
-    if not declared and any(fault in stage for stage in stages) and subject.allowed(fault, {}):
+    if not declared and chosen and subject.allowed(fault, {}):
         declared = [{}]
     saved = {key: value for key, value in options.items() if key not in _CHOSEN_KEYS}
     return any(
         _plain(saved).items() <= _plain({**from_playbook, **stated}).items()
         for stated in declared
-        for from_playbook in chosen
+        for from_playbook in (*chosen, {})
     )
 
 

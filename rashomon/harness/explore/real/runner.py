@@ -48,9 +48,9 @@ from rashomon.harness.explore.real.outcomes import (
 from rashomon.harness.explore.real.pattern_search import with_verdict
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
-from rashomon.harness.explore.real.preliminary import SLOW_START_SECONDS, PreliminaryCluster
+from rashomon.harness.explore.real.preliminary import PreliminaryCluster
 from rashomon.harness.explore.real.resume import save_state
-from rashomon.harness.explore.real.schedule import is_ballast_due, is_ending
+from rashomon.harness.explore.real.schedule import is_ending
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
 from rashomon.harness.explore.real.time_limit import TimeLimit, is_repeat
@@ -73,9 +73,8 @@ from rashomon.harness.workloads import WORKLOADS, stated_options
 _MAX_CONSECUTIVE_FAILURES = 3
 _MAX_CLUSTERS_PER_CORE = 4
 _MAX_THREADS = 4096  # each waits for one run, and starts on demand
+_SLOW_START_SECONDS = 5.0
 _RUNS_BEFORE_ESTIMATE = 3
-_OPENING_RUNS = 12
-_OPENING_MINUTES = 3
 _SIGNAL_SECONDS = 0.25  # the maximum delay before Ctrl-C is noticed
 _OVERTIME_SHARE = 0.3
 """The share of the later runs' time that a recording may take. The rest is kept, above all for its faults."""
@@ -124,7 +123,6 @@ class SearchRunner:
         self._scene_runs = 0
         self._failures = 0
         self._has_timed_runs = False
-        self._interrupted: list[Trial] = []
         self._watched_subjects: set[int] = set()
         self._prepared_subjects: set[int] = set()
         """The systems whose runs the machines may execute."""
@@ -151,7 +149,6 @@ class SearchRunner:
             periodically(self._watch_time, _SIGNAL_SECONDS, "time limit"),
         ):
             if not self.search.confirmations.pending:  # a doubt may need all the time
-                self._run_preliminary_tests()
                 self._measure_systems()
                 self._play_scenes()
             while trial := self._next_trial([]):
@@ -166,7 +163,6 @@ class SearchRunner:
         if self._is_time_up:
             self.interrupt.clear()
         self._record_check_violations()
-        self.search.patterns.give_back([*self._interrupted, *self.search.confirmations.pending])
         self.search.confirmations.postpone()
         self._save()
         if self._worker_error and not self.interrupt.is_set():
@@ -190,15 +186,6 @@ class SearchRunner:
             if all(damage.faults for damage in known) or new_damage(search.state, trial, damage_of(trial, outcome)):
                 self.display.title(trial)
                 self._record(trial, outcome)
-
-    def _run_preliminary_tests(self) -> None:
-        """Try the further workloads and the values on the cluster of the client's check, if that saves a slow start."""
-        patterns = self.search.patterns
-        while self.preliminary.was_slow_to_start and self._fits_opening and not self.interrupt.is_set():
-            trial = next(filter(self._fits_preliminary, chain(patterns.first_tries(), patterns.value_tests())), None)
-            if trial is None or self.search.needed_seconds(trial) > self._seconds_left:
-                return
-            self._run_alone(trial)
 
     def _measure_systems(self) -> None:
         for plan in self.search.plans:
@@ -240,11 +227,6 @@ class SearchRunner:
         if used:
             loaded[trial.subject] = select_loaded_files(used, here, self.results)
 
-    def _fits_preliminary(self, trial: Trial) -> bool:
-        if trial.purpose not in ("first try", "values"):
-            return False
-        return self.preliminary.can_serve(self.search.case_of(trial), needs_fresh_keys=trial.purpose == "first try")
-
     @property
     def _seconds_left(self) -> float:
         state = self.search.state
@@ -275,13 +257,7 @@ class SearchRunner:
         if started >= (self.budget.runs or math.inf):
             repeat = self.search.confirmations.after_budget()
             return repeat if repeat and self.search.needed_seconds(repeat) <= self._seconds_left else None
-        choose = partial(
-            self.search.next_trial,
-            running,
-            is_budget_ending=self._is_budget_ending(started),
-            fits_opening=self._fits_opening,
-            needs_ballast=self._fits_opening and is_ballast_due(self._used_minutes, self.budget.minutes),
-        )
+        choose = partial(self.search.next_trial, running, is_budget_ending=self._is_budget_ending(started))
         trial = choose(seconds_left=self._seconds_left, seconds_for_repeats=self._time.seconds_for_repeats(running))
         if started or not self.budget.minutes:
             return trial
@@ -300,17 +276,8 @@ class SearchRunner:
             )
         return trial
 
-    @property
-    def _used_minutes(self) -> float:
-        return self._time.used_seconds / 60
-
-    @property
-    def _fits_opening(self) -> bool:
-        has_enough_runs = (self.budget.runs or math.inf) >= _OPENING_RUNS
-        return has_enough_runs and (self.budget.minutes or math.inf) >= _OPENING_MINUTES
-
     def _is_budget_ending(self, started: int) -> bool:
-        return is_ending(self._used_minutes, self.budget.minutes) or is_ending(started, self.budget.runs)
+        return is_ending(self._time.used_seconds / 60, self.budget.minutes) or is_ending(started, self.budget.runs)
 
     def _wants_other_clusters(self, trial: Trial) -> bool:
         """Return whether further runs could overlap with a run. The first run measures the undisturbed system."""
@@ -326,10 +293,8 @@ class SearchRunner:
         self._capacity.add_cluster()
         outcome = self._execute(trial, is_alone=True)
         self._capacity.remove_cluster()
-        if outcome.setup_seconds >= SLOW_START_SECONDS:
+        if outcome.setup_seconds >= _SLOW_START_SECONDS:
             self._capacity.formation_seconds = outcome.setup_seconds
-        if outcome.verdict != "valid":
-            self.preliminary.close()
         self._finish(trial, outcome)
 
     def _run_together(self) -> None:
@@ -372,7 +337,6 @@ class SearchRunner:
             outcome = future.result()
         except Exception as error:
             self._fail_later(error)
-            self._interrupted.append(trial)
             return
         with self._lock:
             if has_overlapped:
@@ -451,8 +415,7 @@ class SearchRunner:
         known = known_damage(self.search.state, trial)
         if not self._runs_overtime:
             known = known._replace(waits_until=time.time() + self._seconds_left - _LAST_READS_SECONDS)
-        request = RunRequest(trial, case, directory, known, client_bug)
-        return replace(request, create=self.preliminary.creator_for(case)) if self._fits_preliminary(trial) else request
+        return RunRequest(trial, case, directory, known, client_bug)
 
     def _with_deadline(self, request: RunRequest) -> tuple[RunRequest, float]:
         """Give the run of a flow its share of the time. Return the request, and the seconds that it may take."""
@@ -478,7 +441,6 @@ class SearchRunner:
         is_complete = self._is_time_up and outcome.verdict == "valid" and not outcome.was_interrupted
         if self.interrupt.is_set() and not (has_evidence or has_missing_data or is_complete):
             self.display.interruption(self._is_time_up)
-            self._interrupted.append(trial)
             return
         search = self.search
         self._failures = self._failures + 1 if outcome.verdict == "failed" else 0

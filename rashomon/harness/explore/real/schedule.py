@@ -1,23 +1,14 @@
 """Decides which run on real replicas comes next.
 
 `Scheduler._table` has phases, and each phase has rows. The next run is the first run of the first row that applies and has
-one. For example, a search of a store with a leader begins like this, if run 4 has a finding:
+one:
 
-    run    phase       faults                                  row
-    1-4    opening     partition, crash, power loss, pause     patterns.openings_unless_long_outage_is_next
-    5      opening     a crash at each crash point             _promising_points
-    6      opening     the leader is isolated for long         patterns.openings
-    7-12   opening     other kinds, failovers, single outages  patterns.openings_unless_long_outage_is_next
-    13     first pass  none, to try the second workload        patterns.first_tries
-    14     first pass  run 4 again                             _of_worst_finding, every=4
-    15     first pass  a power loss at each crash point        _promising_points, every=3
-    16-17  first pass  two further patterns                    patterns.first_pass
-    18     first pass  run 4 again                             _of_worst_finding, every=4
+    opening          one episode for each kind of fault
+    patterns         the other fault patterns, the values and the ballast; crash points and random episodes get a share
+    random episodes  every second run at crash points, as long as these reach new points
 
 With several systems, the one that has had the least time goes through the table first, so that they share the time evenly.
-
-Run 15 does not repeat the finding, because that row gets only every fourth run. `Plan._opening` and `playbook.yaml` order the
-runs within a row. `--dry-run` prints the phase of each run, and omits the tests of values, which do not count as runs.
+`--dry-run` prints the phase of each run, and omits the tests of values, which do not count as runs.
 """
 
 from __future__ import annotations
@@ -30,36 +21,27 @@ from itertools import chain
 from typing import NamedTuple
 
 from rashomon.harness.explore.real.confirmations import Confirmations
-from rashomon.harness.explore.real.consistency import may_fill_table
+from rashomon.harness.explore.real.episodes import expected_seconds, single_episodes
 from rashomon.harness.explore.real.flow_search import flow_search_class
 from rashomon.harness.explore.real.pattern_search import PatternSearch
 from rashomon.harness.explore.real.plan import Plan
-from rashomon.harness.explore.real.playbook import POINT_RUNS
 from rashomon.harness.explore.real.point_search import PointSearch
 from rashomon.harness.explore.real.rechecks import Rechecks
 from rashomon.harness.explore.real.repeats import Repeats
-from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.steps import StepSearch
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.explore.real.time_limit import SHARE_FOR_REPEATS, is_repeat, overhead_seconds
 from rashomon.harness.explore.real.trials import Trial
-from rashomon.harness.explore.real.trigger_search import TriggerSearch
 
-_SHARE_BEFORE_BALLAST = 1 / 3
-_LONG_RUN_SECONDS = 90.0
 EARLIER_RESULTS = "earlier results"
 """The phase whose runs do not wait for their system's turn."""
+LAST_PHASE = "random episodes"
 
 
 def is_ending(used: float, limit: float | None) -> bool:
     """Return whether only the last part of a limit on the runs or the time is left. Repetitions then precede the patterns."""
     return limit is not None and limit - used <= SHARE_FOR_REPEATS * limit
-
-
-def is_ballast_due(used_minutes: float, minutes: float | None) -> bool:
-    """Return whether ballast must not wait any longer. The current run and the test of values still come before it."""
-    return minutes is not None and used_minutes >= _SHARE_BEFORE_BALLAST * minutes
 
 
 class ScheduleRow(NamedTuple):
@@ -82,7 +64,7 @@ class ScheduleRow(NamedTuple):
     ) -> Trial | None:
         """Return the row's next run, of the system with the index `subject` if that is given."""
         latest = started[::-1][: self.every - 1]
-        busy = {stage.series for trial in running for stage in (trial, *trial.later)}
+        busy = {episode.series for trial in running for episode in (trial, *trial.later)}
         for trial in self.trials() if self.when else ():
             if subject not in (None, trial.subject):
                 continue
@@ -111,67 +93,43 @@ class Scheduler:
         self.steps = StepSearch(plans, state)
         self.points = PointSearch(plans, state)
         self.patterns = PatternSearch(plans, state)
-        self.triggers = TriggerSearch(plans, state, self.points)
 
     def _table(
-        self,
-        started: Sequence[Purpose],
-        running: Collection[Trial],
-        is_budget_ending: bool,
-        fits_opening: bool,
-        needs_ballast: bool,
+        self, started: Sequence[Purpose], running: Collection[Trial], is_budget_ending: bool
     ) -> dict[str, list[ScheduleRow]]:
         """Return the rows of each phase."""
-        patterns, points, repeats, triggers = self.patterns, self.points, self.repeats, self.triggers
+        patterns, points, repeats = self.patterns, self.points, self.repeats
         knows_workloads = all(trial.purpose != "first try" for trial in running)
-        is_further_cluster = bool(running) and fits_opening and bool(patterns.openings())
         is_single_replica = all(subject.replicas == [1] for subject in self.subjects)
-        is_turn_of_neglected = "shape" in started and len(started) % 2 == 1
+        is_turn_of_random = started.count("shape") % 4 == 0 and bool(patterns.first_pass())
         return {
             EARLIER_RESULTS: [
-                ScheduleRow(lambda: self.confirmations.pending),
-                ScheduleRow(self.rechecks.trials),
-                ScheduleRow(lambda: repeats.regressions),
+                ScheduleRow(lambda: chain(self.confirmations.pending, self.rechecks.trials(), repeats.regressions))
             ],
             "targeted": [ScheduleRow(self.targeted_trials)],
-            "ballast": [ScheduleRow(self._ballast_trials, when=needs_ballast)],
-            "opening": [
-                # These two find many bugs, but would keep a single cluster from the other kinds of fault for too long.
-                ScheduleRow(patterns.repeated_failovers, when=is_further_cluster),
-                ScheduleRow(self._promising_points, when=is_further_cluster, every=5),
-                # A short search in a system that changes every day would otherwise never get beyond the opening.
-                ScheduleRow(patterns.neglected, when=knows_workloads and is_turn_of_neglected),
-                ScheduleRow(patterns.openings_unless_long_outage_is_next),
-                ScheduleRow(self._promising_points, when="points" not in started),
-                ScheduleRow(patterns.openings),
-            ],
-            "first pass": [
-                ScheduleRow(repeats.point_isolations),
-                ScheduleRow(self._promising_points, when=is_single_replica, every=2),
+            "opening": [ScheduleRow(patterns.openings)],
+            "patterns": [
+                ScheduleRow(repeats.isolations),
                 # The rate of a finding must be known, because it decides how many repeats confirm a fix.
                 ScheduleRow(repeats.trials, when=is_budget_ending),
+                ScheduleRow(points.promising_trials, every=2 if is_single_replica else 4),
                 ScheduleRow(patterns.first_tries),
-                ScheduleRow(patterns.value_tests, when=knows_workloads),
-                ScheduleRow(self._of_worst_finding, every=4),
-                ScheduleRow(patterns.of_thin_cells),
-                ScheduleRow(patterns.of_untried_patterns, when=knows_workloads and is_budget_ending),
-                ScheduleRow(self._promising_points, every=3),
-                ScheduleRow(triggers.trials, when="points" not in started and "moment" not in started),
-                ScheduleRow(patterns.first_pass, when=knows_workloads),
+                ScheduleRow(repeats.of_worst_finding, every=4),
+                # A short search would otherwise never meet the situations that only the generator creates.
+                ScheduleRow(partial(patterns.trials, running), when=knows_workloads and is_turn_of_random),
+                ScheduleRow(patterns.with_known_values, when=knows_workloads),
+                ScheduleRow(lambda: chain(patterns.value_tests(), patterns.with_ballast()), when=knows_workloads),
             ],
-            "long search": [
-                ScheduleRow(repeats.trials, when=knows_workloads),
-                ScheduleRow(patterns.with_ballast),
-                ScheduleRow(repeats.of_worst_finding, when=knows_workloads),
+            LAST_PHASE: [
+                ScheduleRow(lambda: chain(repeats.trials(), repeats.of_worst_finding())),
                 ScheduleRow(repeats.reductions, every=1 if is_budget_ending else 2),
-                ScheduleRow(points.trials, every=10),
-                ScheduleRow(triggers.trials, when=knows_workloads, every=2),
-                ScheduleRow(patterns.trials, when=knows_workloads),
-            ],
-            "no patterns left": [
-                ScheduleRow(self._promising_points),
-                ScheduleRow(triggers.trials, when=knows_workloads),
-                ScheduleRow(repeats.reductions, when=knows_workloads),
+                ScheduleRow(points.promising_trials, every=2),
+                ScheduleRow(points.trials, every=8),
+                # The other sources lose their shares if the campaign allows no random run.
+                ScheduleRow(
+                    lambda: chain(patterns.trials(running), points.promising_trials(), repeats.reductions()),
+                    when=knows_workloads,
+                ),
             ],
         }
 
@@ -180,20 +138,19 @@ class Scheduler:
         running: Collection[Trial] = (),
         *,
         is_budget_ending: bool = False,
-        fits_opening: bool = False,
         seconds_left: float = math.inf,
         seconds_for_repeats: float = math.inf,
-        needs_ballast: bool = False,
     ) -> Trial | None:
         """Return the next run, or None if no source has one that fits into the time.
 
-        `running` are the runs that are not recorded yet. `fits_opening` says whether the budget has room for the opening.
+        `running` are the runs that are not recorded yet.
         """
         fits = partial(self._fits, seconds_left=seconds_left, seconds_for_repeats=seconds_for_repeats)
         for subject in self._by_used_time(running):
             started = [run.purpose for run in self.state.runs if run.subject == subject]
             started += [trial.purpose for trial in running if trial.subject == subject]
-            for phase, rows in self._table(started, running, is_budget_ending, fits_opening, needs_ballast).items():
+            started = [purpose for purpose in started if purpose != "first try"]
+            for phase, rows in self._table(started, running, is_budget_ending).items():
                 for row in rows:
                     if trial := row.next_trial(started, running, None if phase == EARLIER_RESULTS else subject, fits):
                         share = seconds_left / len(self.plans) - overhead_seconds(self.state, trial.subject)
@@ -202,27 +159,26 @@ class Scheduler:
         return None
 
     def needed_seconds(self, trial: Trial) -> float:
-        """Return the time that a run takes if the system never lets its schedule jump ahead. A flow ends with its time."""
+        """Return the time that a run takes if the system never lets its schedule jump ahead. A flow ends with its time, and
+        a run with several episodes leaves out those that no longer fit.
+        """
         if trial.purpose == "flow":
             return 0.0
-        seconds = max(trial.choice.seconds, self._expected_seconds(trial)) + overhead_seconds(self.state, trial.subject)
+        choice = trial.choice
+        if choice.episodes and trial.purpose == "shape":
+            choice = single_episodes(choice)[0]
+        seconds = expected_seconds(choice, self.plans[trial.subject].learned.failover_seconds or 0.0)
+        seconds = max(0 if choice.episodes else choice.seconds, seconds) + overhead_seconds(self.state, trial.subject)
         if trial.purpose == "confirmation" and trial.confirms is None:  # it waits in full for missing data
             seconds += self.subjects[trial.subject].case(trial.choice).recovery_seconds
         return seconds
-
-    def _expected_seconds(self, trial: Trial) -> float:
-        return expected_seconds(trial.choice, self.plans[trial.subject].learned.failover_seconds or 0.0)
 
     def _fits(self, trial: Trial, seconds_left: float, seconds_for_repeats: float) -> bool:
         """Return whether a run can end in time, and does not take the time of untried patterns."""
         if seconds_left < math.inf and self.needed_seconds(trial) > seconds_left:
             return False
-        if not is_repeat(trial):
-            return True
-        seconds = self._expected_seconds(trial)
-        is_long = trial.examines_finding and seconds > max(_LONG_RUN_SECONDS, trial.choice.seconds)
-        exceeds_share = self.needed_seconds(trial) > seconds_for_repeats
-        return not ((is_long or exceeds_share) and self.patterns.of_untried_patterns())
+        exceeds_share = is_repeat(trial) and self.needed_seconds(trial) > seconds_for_repeats
+        return not (exceeds_share and self.patterns.of_untried_patterns())
 
     def _by_used_time(self, running: Collection[Trial]) -> list[int]:
         """Return the indexes of the systems, beginning with the one whose runs have taken the least time."""
@@ -233,29 +189,6 @@ class Scheduler:
 
         return sorted(range(len(self.plans)), key=used_seconds)
 
-    def _ballast_trials(self) -> Iterator[Trial]:
-        """Yield the run with ballast, or the test of values that it waits for. Both have a system's first workload."""
-        for trial in self.patterns.value_tests():
-            if trial.choice.workload == self.subjects[trial.subject].first_workload:
-                yield trial
-        yield from self.patterns.with_ballast()
-
-    def _promising_points(self) -> Iterator[Trial]:
-        """Yield the runs at crash points. They leave the first pass to the others if they are slow because of their ballast,
-        or have begun to show a known finding again.
-        """
-        with_findings = {finding.subject for finding in self.state.findings if finding.points and finding.runs > 1}
-        for trial in self.points.promising_trials():
-            is_slow = trial.choice.ballast_mib and POINT_RUNS[trial.words].has_ballast
-            if not ((is_slow or trial.subject in with_findings) and self.patterns.first_pass()):
-                yield trial
-
-    def _of_worst_finding(self) -> Iterator[Trial]:
-        """Yield the next run of the worst finding. It is not reduced while a planned run may fill a cell of the table."""
-        for trial in self.repeats.of_worst_finding():
-            if trial.purpose != "reduction" or not may_fill_table(self.state, self.patterns.first_pass()):
-                yield trial
-
     def _with_known_causes(self, trial: Trial) -> Trial:
         if trial in self.confirmations.pending:
             return trial
@@ -264,10 +197,4 @@ class Scheduler:
 
     def targeted_trials(self) -> Iterator[Trial]:
         """Yield the remaining runs of flows and steps, and those that isolate the step of a finding."""
-        isolations = (trial for trial in self.repeats.step_isolations() if not self._can_wait(trial))
-        return chain(self.races.trials(), isolations, self.steps.trials())
-
-    def _can_wait(self, isolation: Trial) -> bool:
-        """Return whether the opening may go first, because only the first stage is suspected. It had a fresh cluster."""
-        finding = self.state.distinct_findings().get(isolation.number)
-        return finding is not None and finding.reduction.suspected_stages == [0] and bool(self.patterns.openings())
+        return chain(self.races.trials(), self.repeats.step_isolations(), self.steps.trials())

@@ -7,17 +7,17 @@ from collections.abc import Sequence
 
 from rashomon.faults.targets import LEADER
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.diagnosis.fault_kinds import PROMOTION
+from rashomon.harness.diagnosis.fault_kinds import PROMOTION, in_order
 from rashomon.harness.explore.real.accepted import note_accepted
 from rashomon.harness.explore.real.allowances import combine_allowances
 from rashomon.harness.explore.real.candidates import with_fewer_clients
 from rashomon.harness.explore.real.choice import Allowances, RunChoice
 from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds, failing_kinds
+from rashomon.harness.explore.real.episodes import expected_seconds
 from rashomon.harness.explore.real.findings import add_findings
 from rashomon.harness.explore.real.pattern_search import has_only_stale_reads, tried_patterns
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.schedule import Scheduler
-from rashomon.harness.explore.real.stages import expected_seconds
 from rashomon.harness.explore.real.state import Learned, Run, SearchState
 from rashomon.harness.explore.real.subject import Entry, Subject
 from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Trial
@@ -39,7 +39,7 @@ class Search(Scheduler):
         ]
         state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
         state.fault_kinds = {number: columns_of(plan) for number, plan in enumerate(plans)}
-        state.unknown_kinds = {number: list(failing_kinds(plan.subject)) for number, plan in enumerate(plans)}
+        state.unknown_kinds = {number: in_order(failing_kinds(plan.subject)) for number, plan in enumerate(plans)}
         state.excluded_kinds = {number: excluded_kinds(plan) for number, plan in enumerate(plans)}
         super().__init__(subjects, plans, state, regressions)
         self.has_occurred_by_entry: dict[str, bool] = {}
@@ -69,6 +69,7 @@ class Search(Scheduler):
             return
         if trial.purpose == "shape" and outcome.cluster_seconds is not None:
             learned.cluster_seconds = min(outcome.cluster_seconds, learned.cluster_seconds or math.inf)
+        learned.changes_files |= outcome.has_changed_files
         if learned.has_leader is None and outcome.guarantees and outcome.guarantees.leaders:
             learned.has_leader = outcome.guarantees.leaders == [LEADER]
             self._plan_again(trial.subject)
@@ -94,7 +95,7 @@ class Search(Scheduler):
             repeated = smaller if outcome.verdict == "unknown" else repeated
         is_repeated = self.confirmations.record(trial, outcome, repeated)
         # Another failed run says nothing about its workload or finding, so its source proposes it again.
-        is_counted = outcome.verdict != "failed" or trial.purpose in ("shape", "moment", "points", "regression")
+        is_counted = outcome.verdict != "failed" or trial.purpose in ("shape", "points", "regression")
         if is_counted and not is_repeated:
             self._count(trial, outcome)
         if trial.purpose != "flow" and add_findings(state, trial, outcome):
@@ -126,18 +127,14 @@ class Search(Scheduler):
     def _count(self, trial: Trial, outcome: RunOutcome) -> None:
         """Count a run toward its purpose."""
         source: TargetedSearch
-        for source in (self.rechecks, self.repeats, self.races, self.steps, self.points, self.patterns, self.triggers):
+        for source in (self.rechecks, self.repeats, self.races, self.steps, self.points, self.patterns):
             if trial.purpose in source.purposes:
                 source.record(trial, outcome)
-        if trial.purpose == "shape":
-            self.triggers.learn(trial, outcome)
 
     def with_fewer_clients(self, trial: Trial, outcome: RunOutcome) -> RunChoice | None:
         """Return the run with fewer clients if it had too many, and if the search may choose their number."""
         stated = self.subjects[trial.subject].stated_clients
-        may_change = (
-            trial.purpose in ("shape", "moment") and "concurrency" not in stated and not trial.choice.has_limits
-        )
+        may_change = trial.purpose == "shape" and "concurrency" not in stated and not trial.choice.has_limits
         if not (outcome.is_overloaded and may_change):
             return None
         return with_fewer_clients(trial.choice, 2 * self.case_of(trial).replicas)

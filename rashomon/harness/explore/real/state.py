@@ -48,8 +48,8 @@ _PHRASE_BY_CONTROL = {
 }
 
 Purpose = Literal[
-    "shape",  # a fault pattern
-    "moment",  # a fault at a trigger event
+    "shape",  # fault patterns or random episodes
+    "moment",  # a fault at a log line, in earlier versions
     "points",
     "point isolation",
     "flow",
@@ -82,6 +82,8 @@ class Learned(BaseModel):
     """Whether a new cluster has not failed over although the measured one did, as if new members had no vote at first."""
     cluster_seconds: float | None = Field(default=None, ge=0, le=1e9)
     """The shortest time that a run of a pattern took outside its working phase: mostly for the start and the final reads."""
+    changes_files: bool = False
+    """Whether a replica has changed a file while the clients worked."""
     has_leader: bool | None = None
     """Whether only one replica acknowledges writes, or reports being the leader."""
     values: dict[str, dict[ValueKind, Acceptance]] = {}
@@ -159,24 +161,6 @@ def verdicts_of(runs: Iterable[Run]) -> Counter[str]:
     return Counter(run.verdict for run in runs for _ in range(run.count))
 
 
-class SavedTrigger(BaseModel):
-    """A trigger event that the search has observed, with how often it occurred and how often it was used to trigger a
-    fault.
-    """
-
-    subject: int
-    trigger: dict[str, str]
-    count: int
-    seen_in: RunChoice
-    """The first run in which the event occurred. A run without a finding is preferred."""
-    keeps_faults: bool
-    """Whether runs that wait for this event may also inject the faults of `seen_in`. False if `seen_in` had a finding,
-    since its faults would only cause that finding again.
-    """
-    tried: int = 0
-    next_reaction: int = 0
-
-
 class Version(BaseModel):
     """A candidate run for reproducing a finding, with the number of attempts and the seeds that reproduced the finding."""
 
@@ -197,8 +181,8 @@ class Reduction(BaseModel):
     """How far the isolation of a step or of crash points has come. In the last two stages, the control has ended it."""
     tried: int = Field(default=0, ge=0)
     """The number of isolating runs since the stage or the finding's best version changed."""
-    suspected_stages: list[int] = []
-    """If several patterns shared the finding's run, the indexes of those to try alone, the likeliest first."""
+    suspected_episodes: list[int] = []
+    """If the finding's run has several episodes, the indexes of those to try alone, the likeliest first."""
     smaller: Version | None = None
     """The smaller version that is being tried after the repetitions."""
     rejected: list[str] = []
@@ -317,6 +301,7 @@ class RealFinding(BaseModel):
         """Continue with a smaller version that has shown the finding."""
         self.best = version
         self.reduction.tried = 0
+        self.reduction.suspected_episodes = []
         if version.change:
             self.changes.append(version.change)
 
@@ -356,9 +341,11 @@ class RealFinding(BaseModel):
             return "shrunk and repeated within its run"
         showed, tried = len(self.best.showed), self.best.tried
         phrase = f"reproduced in {showed} of {counted(tried, 'run')}" if tried else "not repeated yet"
-        if not tried and self.reduction.tried and self.best.choice.stages and not (self.isolation or self.points):
+        if not tried and self.reduction.tried and self.best.choice.episodes and not (self.isolation or self.points):
             runs = counted(self.reduction.tried, "run")
-            phrase = f"{runs} with only one of its fault patterns did not reproduce it; the whole run has not been repeated yet"
+            phrase = (
+                f"{runs} with only some of its episodes did not reproduce it; the whole run has not been repeated yet"
+            )
         control = self.reduction.without_partial_writes
         if self.points and (self.best.choice.has_partial_writes or control == "shown"):
             phrase += f"; {_PHRASE_BY_CONTROL[control]}"
@@ -436,9 +423,8 @@ class SearchState(BaseModel):
     seconds: float = 0.0
     seconds_by_subject: dict[int, float] = {}
     """The time that the runs of each system have taken. Earlier versions did not store it."""
-    draws: int = 0
     draws_by_subject: dict[int, int] = {}
-    """With several systems, the number of the next randomized run of each. They do not advance at the same pace."""
+    """The number of the next random run of each system."""
     runs: list[Run] = []
     findings: list[RealFinding] = []
     """Every finding that has been given a number. `distinct_findings` leaves out those that were merged."""
@@ -447,7 +433,6 @@ class SearchState(BaseModel):
     earlier_findings: list[EarlierFinding] = []
     accepted_findings: list[RealFinding] = []
     """The worst runs that `accept` covers (see `accepted.py`)."""
-    moments: list[SavedTrigger] = []
     first_tries: dict[str, str] = {}
     """The result of first running each workload without faults: why it gets no further runs, or "" if it passed.
 
@@ -459,8 +444,6 @@ class SearchState(BaseModel):
     """The number of runs of each fault pattern, with keys as in `shapes_with_findings`. Earlier versions did not store it."""
     earlier_runs_by_shape: dict[str, int] = {}
     """The same for the searches in earlier versions of the system."""
-    misses_by_shape: dict[str, int] = {}
-    """The number of runs of each fault pattern that missed their chance to see a stale read."""
     undecided_shapes: list[str] = []
     """The fault patterns that have had a run without a verdict, with keys as in `shapes_with_findings`."""
     exchanges: dict[int, list[Exchange]] = {}

@@ -13,7 +13,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from statistics import median
 
-from rashomon.harness.explore.real.stages import expected_seconds
+from rashomon.harness.explore.real.episodes import expected_seconds
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import Trial
 

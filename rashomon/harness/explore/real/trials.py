@@ -13,7 +13,6 @@ from rashomon.harness.diagnosis.explanation.request_steps import StepFinding
 from rashomon.harness.explore.real.choice import Allowances, RunChoice
 from rashomon.harness.explore.real.point_suspects import Suspects
 from rashomon.harness.explore.real.state import Purpose
-from rashomon.harness.explore.real.trigger_events import TriggerKey
 from rashomon.harness.explore.real.values import Acceptance
 from rashomon.harness.history.ballast import BallastRecord
 from rashomon.harness.history.flow_trials import PairProgress, Schedule, UnfinishedRecording
@@ -39,8 +38,7 @@ class Trial:
     makes, or the anomalies that a regression run showed before.
     """
     number: int = 0
-    """The index of the planned run, trigger event, finding or recorded run of this trial, depending on `purpose`."""
-    reaction: int = 0
+    """The index of the random run, finding or recorded run of this trial, depending on `purpose`."""
     is_first_pass: bool = False
     """Whether the run comes from `Plan.first_pass`, and therefore has no `number`."""
     is_opening: bool = False
@@ -58,7 +56,7 @@ class Trial:
     needs_machine: bool = False
     """Whether the load of other clusters would make the outcome meaningless."""
     later: tuple[Trial, ...] = ()
-    """The runs whose patterns have become later stages of this one."""
+    """The runs whose patterns have become later episodes of this one."""
     phase: str = field(default="", compare=False)
     """The phase of `schedule.py` that has chosen the run."""
 
@@ -80,10 +78,6 @@ class Trial:
     def pattern_key(self) -> str:
         """The fault pattern with the index of its system, as `SearchState` stores it: `0 the leader is paused`."""
         return f"{self.subject} {self.words}"
-
-    @property
-    def pattern_keys(self) -> list[str]:
-        return [trial.pattern_key for trial in (self, *self.later)]
 
 
 class FlowFinding(NamedTuple):
@@ -107,13 +101,13 @@ class UnfinishedFlow(NamedTuple):
 
 @dataclass(frozen=True)
 class RunOutcome:
-    """The result of executing a `Trial`: its verdict, its anomalies, and the trigger events that were observed."""
+    """The result of executing a `Trial`: its verdict, its anomalies, and what later runs adapt to."""
 
     verdict: Verdict | Literal["failed"]
     reason: str
     folder: str
     anomalies: Sequence[str] = ()
-    trigger_events: Mapping[TriggerKey, int] = field(default_factory=dict)
+    has_changed_files: bool = False
     overhead_seconds: float | None = None
     seconds: float | None = field(default=None, kw_only=True)
     exchanges: Sequence[Exchange] = ()
@@ -142,7 +136,7 @@ class RunOutcome:
     injections: int = 0
     """The number of faults that the run injected before it ended."""
     suspected_injections: Mapping[int, list[int]] = field(default_factory=dict)
-    """The numbers of the faults that can explain each of the findings in `sentences`, if the run had several stages."""
+    """The numbers of the faults that can explain each of the findings in `sentences`, if the run had several episodes."""
     acceptance: dict[ValueKind, Acceptance] = field(default_factory=dict)
     """How the system has treated each kind of value, if the run's purpose is `values`."""
     set_aside: SetAside | None = None

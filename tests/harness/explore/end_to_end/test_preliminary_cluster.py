@@ -6,12 +6,11 @@ import json
 import os
 import sys
 import tty
-from itertools import takewhile
 
 import pytest
 
 from tests.harness.explore.end_to_end.test_store_with_past import OPERATIONS, STORE
-from tests.support.trial import Trial, ended
+from tests.support.trial import Trial
 from tests.support.wired import require_networks, require_strace
 
 
@@ -53,18 +52,6 @@ def test_the_cluster_of_the_check_also_shows_which_files_are_loaded(tmp_path, te
     assert clusters_of(terminal) == 2
     state = json.loads(next(trial.results.rglob("explore-real.json")).read_text())
     assert str(STORE) in state["loaded_files"]["0"]["digests"]
-
-
-@pytest.mark.long
-def test_the_values_of_a_slow_store_are_tested_on_that_cluster_too(tmp_path, terminal):
-    trial = trial_with_store(tmp_path, "sleep 5", terminal)
-    (trial.folder / "plan.yaml").write_text(json.dumps({"systems": "store.yaml", "replicas": 1}))
-    with ended(trial.begin("explore", "plan.yaml", "--jobs", "1")) as process:
-        output = "".join(takewhile(lambda line: not line.startswith("run 1 "), process.stdout))
-        process.terminate()
-        process.communicate()
-    assert "accepted: " in output
-    assert clusters_of(terminal) <= 2  # that of the first run may have begun to start
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""Fault patterns that share a cluster, and fault durations that follow the failover time. No replicas are started."""
+"""Episodes that share a run, and fault durations that follow the failover time. No replicas are started."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.run.calls import read_calls
 from rashomon.harness.checkers.run.downtime import leader_outages
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
+from rashomon.harness.engine.idle_time import EPISODE_PAUSE_SECONDS
 from rashomon.harness.engine.scenario import planned_injections
+from rashomon.harness.explore.real.episodes import single_episodes
 from rashomon.harness.explore.real.resume import fit_choice
-from rashomon.harness.explore.real.stages import single_stages
 from rashomon.harness.history.faults import find_injections
 from tests.harness.explore.test_real_search import (  # noqa: F401
     POSSIBLE_PATTERNS,
@@ -35,96 +36,94 @@ def first_pass(search, outcome_of=lambda trial: SLOW):
     while search.patterns.untried_patterns():
         trial = search.next_trial()
         search.record(trial, replace(outcome_of(trial), acceptance={"unicode": "refused"}))
-        trials += [trial] if trial.purpose == "shape" else []
+        trials += [trial] if trial.is_first_pass else []
     return trials
 
 
-def until_shared(search, stages):
-    while len((trial := search.next_trial()).choice.stages) < stages:
-        search.record(trial, replace(SLOW, acceptance={"unicode": "refused"}))
+def after_opening(search):
+    while (trial := search.next_trial()).is_opening:
+        search.record(trial, SLOW)
     return trial
 
 
-def test_a_slow_cluster_serves_several_patterns_and_a_fast_one_does_not(tmp_path):
+def test_two_runs_have_each_kind_of_fault_and_only_the_second_is_traced(tmp_path):
+    search = search_of(describe(tmp_path, leader="leader_role: leader\nsurvives: [clock]\n"))
+    first, second, *_ = map(search.case_of, first_pass(search))
+    assert planned_kinds(first) == ["network", "pause", "crash", "restart", "clock"]
+    assert len(first.nemesis.streams) == 5
+    assert (first.needs_sync_tracing, planned_kinds(second)) == (False, ["network", "power loss"])
+
+
+def test_a_slow_cluster_plays_more_patterns_than_a_fast_one(tmp_path):
     search = search_of(describe(tmp_path))
     slow = first_pass(search)
     fast = first_pass(search_of(describe(tmp_path)), lambda trial: replace(SLOW, cluster_seconds=4.0))
-    assert not any(trial.later for trial in fast)
-    assert len(slow) < 0.65 * len(fast)
-    assert {name for run in search.state.runs for name in run.patterns} == POSSIBLE_PATTERNS
-    followers = {later.words for trial in slow for later in trial.later}
-    assert followers.isdisjoint({"clean stops and crashes", "all are restarted", "all lose power"})
-    for trial in slow:
-        kinds = {*planned_kinds(search.case_of(trial))} - {"network"}
-        assert all({*later.choice.fault_kinds} - {"network"} == kinds for later in trial.later)
+    assert len(slow) < len(fast) < len(POSSIBLE_PATTERNS) / 2
+    assert {name for run in search.state.runs for name in run.patterns} >= POSSIBLE_PATTERNS
+    assert "clean stops and crashes" not in {later.words for trial in slow for later in trial.later}
 
 
-def test_each_stage_keeps_the_faults_and_times_of_its_pattern(tmp_path):
+def test_each_episode_keeps_the_faults_of_its_pattern_and_follows_a_pause(tmp_path):
     search = search_of(describe(tmp_path))
-    trial = until_shared(search, 3)
-    stages = list(single_stages(trial.choice))
-    assert [(stage.faults, stage.seconds) for stage in stages[1:]] == [
-        (later.choice.faults, later.choice.seconds) for later in trial.later
-    ]
+    trial = after_opening(search)
+    assert [run.faults for run in single_episodes(trial.choice)[1:]] == [later.choice.faults for later in trial.later]
     injections = planned_injections(search.case_of(trial))
-    for stage in trial.choice.stages[1:]:
-        assert all(not planned.at_seconds < stage.at_seconds < planned.until_seconds + 3 for planned in injections)
+    for episode in trial.choice.episodes[1:]:
+        healed = max(planned.until_seconds for planned in injections if planned.at_seconds < episode.at_seconds)
+        assert episode.at_seconds - healed == pytest.approx(EPISODE_PAUSE_SECONDS)
     assert fit_choice(trial.choice, search.subjects[0]) == trial.choice
+
+
+def test_a_saved_run_whose_episodes_do_not_fit_its_faults_keeps_only_the_faults(tmp_path):
+    search = search_of(describe(tmp_path))
+    choice = search.next_trial().choice
+    edited = replace(choice, faults=choice.faults[:1])
+    assert fit_choice(edited, search.subjects[0]) == replace(edited, episodes=[])
 
 
 def test_patterns_that_a_run_has_not_reached_get_another_cluster(tmp_path):
     search = search_of(describe(tmp_path))
-    trial = until_shared(search, 3)
-    first, second, *_ = single_stages(trial.choice)
+    trial = after_opening(search)
+    first, second, *_ = single_episodes(trial.choice)
     search.record(trial, replace(SLOW, injections=len(first.faults) + len(second.faults)))
     assert search.state.runs[-1].patterns == [trial.words, trial.later[0].words]
     assert {(0, later.words) for later in trial.later[1:]} <= {*search.patterns.untried_patterns()}
 
 
-def test_a_running_stage_is_not_started_again_and_stages_end_within_the_budget(tmp_path):
+def test_a_running_episode_is_not_started_again_and_episodes_end_within_the_budget(tmp_path):
     search = search_of(describe(tmp_path))
-    trial = until_shared(search, 3)
-    assert {*search.next_trial([trial]).pattern_keys}.isdisjoint(trial.pattern_keys)
-    assert not search.next_trial(seconds_left=31).later
+    trial = after_opening(search)
+    other = search.next_trial([trial])
+    assert {run.words for run in (other, *other.later)}.isdisjoint(run.words for run in (trial, *trial.later))
+    assert 0 < len(search.next_trial(seconds_left=40).later) < len(trial.later)
 
 
-@pytest.mark.parametrize("needs_earlier_stages", [False, True])
-def test_a_finding_is_tried_on_a_fresh_cluster_with_each_suspected_stage(tmp_path, needs_earlier_stages):
+@pytest.mark.parametrize("needs_past", [False, True])
+def test_a_finding_is_tried_on_a_fresh_cluster_with_each_suspected_episode(tmp_path, needs_past):
     search = search_of(describe(tmp_path))
-    trial = until_shared(search, 3)
-    stages = list(single_stages(trial.choice))
-    in_second = len(stages[0].faults) + 1
+    trial = after_opening(search)
+    first, second, third, *_ = single_episodes(trial.choice)
+    in_second = len(first.faults) + 1
     lost = violation(damage("lost write", "network"), faults_took_effect=True, injections=100)
-    search.record(trial, replace(lost, suspected_injections={0: [in_second, in_second + len(stages[1].faults)]}))
+    search.record(trial, replace(lost, suspected_injections={0: [in_second, in_second + len(second.faults)]}))
     tried = []
     while (alone := search.next_trial()).purpose == "isolation":
-        tried.append(alone.choice.faults_name)
-        is_cause = alone.choice.faults == stages[2].faults and not needs_earlier_stages
+        tried.append([run.faults for run in single_episodes(alone.choice) or [alone.choice]])
+        is_cause = bool(alone.choice.episodes) if needs_past else alone.choice.faults == second.faults
         search.record(alone, lost if is_cause else SLOW)
+    repeated = [[second.faults, *[third.faults] * 3]] if needs_past else []
+    assert tried == [[third.faults], [second.faults], *repeated]
     (finding,) = search.state.findings
-    assert tried == [stages[1].faults_name, stages[2].faults_name]
-    assert finding.best.choice.faults == (trial.choice if needs_earlier_stages else stages[2]).faults
+    best = finding.best.choice
+    assert [run.faults for run in single_episodes(best) or [best]] == tried[-1]
 
 
-def test_a_finding_of_the_first_stage_is_tried_alone_only_after_the_opening(tmp_path):
+def test_a_finding_is_tried_alone_only_after_the_opening(tmp_path):
     search = search_of(describe(tmp_path))
-    trial = until_shared(search, 2)
     lost = violation(damage("lost write", "crash"), faults_took_effect=True, injections=100)
-    search.record(trial, replace(lost, suspected_injections={0: [1]}))
-    phases = []
-    while (following := search.next_trial()).purpose != "isolation":
-        phases.append(following.phase)
-        search.record(following, SLOW)
-    assert set(phases) == {"opening"}
-
-
-def test_a_run_with_many_slow_failovers_does_not_begin_at_the_end_of_the_budget(tmp_path):
-    search = search_of(describe(tmp_path))
-    slow = replace(SLOW, failover_seconds=20.0, acceptance={"unicode": "refused"})
-    while (trial := search.next_trial()).words != "several pauses":
-        search.record(trial, slow)
-    assert search.next_trial(is_budget_ending=True, seconds_left=300).words == "several pauses"
-    assert search.next_trial(is_budget_ending=True, seconds_left=110).words != "several pauses"
+    search.record(search.next_trial(), replace(lost, suspected_injections={0: [1]}))
+    assert after_opening(search).purpose == "isolation"
+    assert not search.patterns.openings()
 
 
 def durations(search):
@@ -136,7 +135,7 @@ def test_a_fault_that_is_meant_to_cause_a_failover_lasts_long_enough(tmp_path):
     search = search_of(describe(tmp_path))
     usual = durations(search)
     search.plans[0].learned.failover_seconds = 1.2
-    assert durations(search) == usual
+    assert (usual["the leader is paused"], durations(search)["the leader is paused"]) == ([8], [5])
     search.plans[0].learned.failover_seconds = 12
     longer = durations(search)
     assert longer["the leader is paused"] == [26]
@@ -153,22 +152,22 @@ def measured_search(directory, **times):
 
 
 def isolations_in(trials):
-    isolations = [trial.choice.named_faults[0][1] for trial in trials if trial.words == "the leader is isolated"]
-    return [(options["for_seconds"], len(options["at_seconds"])) for options in isolations]
+    """Return how long the leader is isolated in the first pattern, and in the repeated failovers."""
+    runs = {run.words: run.choice for trial in trials for run in (trial, *trial.later)}
+    return [runs[name].named_faults[0][1]["for_seconds"] for name in ("the leader is isolated", "several failovers")]
 
 
 def test_the_first_run_already_outlasts_the_measured_failover(tmp_path):
     search = measured_search(tmp_path, restart_seconds=5, failover_seconds=30)
     trials = first_pass(search, lambda trial: replace(VALID, failover_seconds=0.1))
-    assert isolations_in(trials) == [(62, 1)]
-    assert (62, 5) in isolations_in(search.patterns.first_pass())
+    assert isolations_in(trials) == [62, 62]
     assert search.case_of(trials[0]).recovery_seconds == 105
     assert not any(run.contradiction for run in search.state.runs)
 
 
-def test_a_failover_that_was_measured_not_to_come_is_not_repeated(tmp_path):
+def test_a_failover_that_was_measured_not_to_come_is_not_awaited_again(tmp_path):
     search = measured_search(tmp_path, no_failover_within_seconds=45)
-    assert isolations_in(first_pass(search, lambda trial: replace(VALID, seconds_without_failover=26))) == [(26, 1)]
+    assert isolations_in(first_pass(search, lambda trial: replace(VALID, seconds_without_failover=26))) == [26, 4]
     assert not any(run.contradiction for run in search.state.runs)
 
 
@@ -220,8 +219,7 @@ def test_a_slower_failover_is_reported_once_and_makes_later_faults_longer(tmp_pa
     assert contradictions_in(search) == [
         f"A failover took 20.0 s {instead}, so later faults of the leader last longer."
     ]
-    assert isolations_in(trials) == [(26, 1)]
-    assert (42, 5) in isolations_in(search.patterns.first_pass())
+    assert isolations_in(trials) == [26, 42]
 
 
 def test_after_a_missing_failover_faults_of_the_leader_begin_later_and_last_longer(tmp_path):

@@ -1,0 +1,141 @@
+"""Generates runs of random episodes, from the faults that a system's patterns have.
+
+An episode has one to four faults. A later fault begins in one of two situations:
+
+    during     ====        or just after the failover, if that comes first
+                 ====
+    just after ==== ==     once a change has succeeded again, while a replica is still catching up
+
+The seed also chooses the load of a run and its kinds of fault. A later episode meets a store that has compacted its log.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from rashomon.faults.traits import OptionsByName
+from rashomon.harness.diagnosis.fault_kinds import CRASH, MEMBERSHIP, NETWORK, PAUSE, POWER_LOSS, RESTART, kind_of_fault
+from rashomon.harness.explore.real.choice import FaultItem, RunChoice, schedule_of
+from rashomon.harness.explore.real.episodes import expected_seconds, is_episodic
+from rashomon.harness.explore.real.plan import KEY_OPTIONS, Plan
+from rashomon.harness.explore.real.playbook import ONE_KEY, RANDOM_RUN
+from rashomon.harness.explore.real.variants import Variant, lasting_for_failover
+
+_CLOCK = "clock"
+_UPGRADE = "upgrade"
+_STOPS = {CRASH, POWER_LOSS}
+_KINDS_BY_TURN = (
+    {NETWORK, PAUSE, CRASH, RESTART, MEMBERSHIP, _CLOCK},
+    {NETWORK, PAUSE, POWER_LOSS, CRASH, _CLOCK},  # the tracing for a power loss slows the replicas down
+    {NETWORK, PAUSE, MEMBERSHIP, _CLOCK},  # a restart repairs damage in memory
+)
+_VARIANTS: tuple[Variant, ...] = ("contended", "opening", "quiet", "opening")
+_FAULTS_PER_EPISODE = (2, 2, 3, 3, 4)
+_BRIEF_SECONDS = (0.05, 0.4)
+_UPGRADE_SECONDS = 15
+_MAX_EPISODES = 30
+
+
+class _Step(NamedTuple):
+    fault: str
+    options: OptionsByName
+
+    @property
+    def kind(self) -> str:
+        return kind_of_fault(self.fault, bool(self.options.get("power")))
+
+
+def random_run(plan: Plan, workload: str, turn: int, rng: random.Random) -> RunChoice | None:
+    """Return a run of random episodes, or None if the campaign or the system allows none."""
+    kinds = _KINDS_BY_TURN[turn % len(_KINDS_BY_TURN)]
+    steps = [step for step in map(_Step._make, plan.repeatable_faults()) if step.kind in kinds]
+    steps = [step for step in steps if not step.options.get("rolling")]  # it takes too long
+    if loses_power := any(step.kind == POWER_LOSS for step in steps):
+        steps += [_Step(step.fault, {**step.options, "power": True}) for step in steps if step.kind == CRASH]
+    empty = _with_random_load(plan, workload, "light" if loses_power else _VARIANTS[turn % len(_VARIANTS)], rng)
+    run = None
+    for _ in range(_MAX_EPISODES if steps else 0):
+        faults = list(_random_faults(plan, steps, empty.replicas, rng))
+        ends = (options["at_seconds"][0] + options["for_seconds"] for options in map(schedule_of, faults))
+        name = "-".join(dict.fromkeys(fault for item in faults for fault in item))
+        episode = replace(empty.with_faults(name, faults), seconds=round(max(ends, default=0) + plan.quiet_seconds, 2))
+        if is_episodic(episode):
+            run = plan.extended(run, episode) or run
+        if run and any(_UPGRADE in item for item in run.faults):
+            steps = [step for step in steps if step.fault != _UPGRADE]
+        if not steps or (run and expected_seconds(run, plan.learned.failover_seconds or 0.0) >= plan.run_seconds):
+            break
+    return run and replace(run, faults_name=RANDOM_RUN)
+
+
+def _with_random_load(plan: Plan, workload: str, variant: Variant, rng: random.Random) -> RunChoice:
+    subject = plan.subject
+    choice = plan.new_choice(workload, variant, rng, 1, "", [])
+    has_one_key = replace(choice, workload_options={**choice.workload_options, **ONE_KEY})
+    may_choose_keys = all(map(KEY_OPTIONS.isdisjoint, subject.workloads[workload]))
+    if variant == "contended" and may_choose_keys and not subject.why_impossible(has_one_key):
+        choice = has_one_key
+    elif rng.random() < 0.3:
+        choice = plan.with_varied_values(choice, is_heavy=True)
+    has_maintenance = subject.allows_maintenance and (choice.has_maintenance or rng.random() < 0.5)
+    return replace(choice, skips_idle_time=plan.skips_idle_time, has_maintenance=has_maintenance)
+
+
+def _random_faults(plan: Plan, steps: Sequence[_Step], replicas: object, rng: random.Random) -> Iterator[FaultItem]:
+    """Yield the faults of one episode. It has only a few different ones, so that a fault can recur, also on one replica."""
+    rare_kind = rng.choice(sorted({step.kind for step in steps}))
+    rare = [step for step in steps if step.kind == rare_kind]
+    palette = [*rng.choices(steps, k=2), rng.choice(rng.choice((steps, rare)))]
+    favorite = rng.choice(plan.members) if replicas == plan.subject.replicas[0] and rng.random() < 0.4 else None
+    start = end = float(plan.quiet_seconds)
+    previous: list[tuple[_Step, float]] = []
+    for step in rng.choices(palette, k=rng.choice(_FAULTS_PER_EPISODE)):
+        if not _may_follow(plan, [other for other, _ in previous], step):
+            continue
+        seconds = _random_seconds(plan, step, rng)
+        during = rng.uniform(start, end)
+        active = [other for other, until in previous if until > during]
+        if active and rng.random() < 0.5 and _may_overlap(plan, active, step):
+            start = during
+        elif previous:
+            start = end + rng.uniform(*_BRIEF_SECONDS)
+        is_alone = start >= end
+        options = dict(step.options)
+        if favorite and is_alone and options.get("target") in ("leader", "follower"):
+            options["target"] = favorite
+        for item in plan.items({step.fault: options}, [start], seconds, rng):
+            previous.append((step, start + seconds))
+            end = max(end, start + seconds)
+            yield item
+
+
+def _random_seconds(plan: Plan, step: _Step, rng: random.Random) -> float:
+    """Return the duration of a fault. Most outages of the leader last until another replica has taken over."""
+    target = step.options.get("target")
+    if step.fault == _UPGRADE:
+        return _UPGRADE_SECONDS
+    if step.kind == RESTART or (step.kind in _STOPS and (target == "all" or rng.random() < 0.4)):
+        return rng.uniform(*_BRIEF_SECONDS)
+    seconds = plan.typical_failover_seconds * rng.uniform(0.8, 2.5)
+    if target == "leader" and rng.random() < 0.7:
+        return lasting_for_failover(step.fault, step.options, max(2 * seconds, 2), plan.learned.failover_seconds)
+    return max(seconds, 1) * (4 if rng.random() < 0.1 else 1)
+
+
+def _may_follow(plan: Plan, earlier: Sequence[_Step], step: _Step) -> bool:
+    """Return whether an episode may have a further fault. A system that needs a survivor has to catch up between crashes."""
+    if step.fault == _UPGRADE:
+        return step not in earlier
+    stops = [other for other in (*earlier, step) if other.kind in (*_STOPS, RESTART, MEMBERSHIP)]
+    return len(stops) < 2 or plan.subject.allowed("kill", {"target": "all"}) is not None
+
+
+def _may_overlap(plan: Plan, active: Sequence[_Step], step: _Step) -> bool:
+    """Return whether a fault may begin during others. A restart or a change of members needs the other replicas running."""
+    earlier_kinds = {other.kind for other in active}
+    is_gradual = not {*earlier_kinds, step.kind}.isdisjoint({RESTART, MEMBERSHIP})
+    is_safe = not is_gradual or earlier_kinds == {NETWORK}
+    return is_safe and plan.subject.can_overlap([other.fault for other in (*active, step)])
