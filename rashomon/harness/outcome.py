@@ -5,7 +5,7 @@ The runs that share an expectation form a `Tally`: a case of a campaign, or a sy
   - `violation` if any run had one;
   - otherwise `unknown` if a run could not be checked, unless the reason is in `SET_ASIDE`;
   - otherwise `unknown` if no run was valid, or none of the runs with some workload, option value or other setting;
-  - otherwise `unknown` if a search could not test a kind of fault that the user has not left out;
+  - otherwise `unknown` if a search could not test a kind of fault that the user has not left out, or has not come to it;
   - otherwise `valid`.
 
 `conclude` compares the tallies with their expectations, and returns the exit code.
@@ -138,6 +138,10 @@ class Tally:
     is_disqualified: bool = False
     reason_by_untested_kind: dict[str, str] = field(default_factory=dict)
     """The kinds of fault that a search has failed to test, each with the cause and its fix."""
+    untried_kinds: Sequence[str] = ()
+    """The kinds of fault that a search should use, but that have never taken effect."""
+    first_pass_minutes: int = 0
+    """The time that a search needs to try each kind of fault once, or 0 if it has done that."""
     _first_by_verdict: dict[str, ExecutedRun] = field(default_factory=dict)
     _proved: set[str] = field(default_factory=set)
     _unproved: dict[str, tuple[int, ExecutedRun]] = field(default_factory=dict)
@@ -206,7 +210,20 @@ class Tally:
             return self._describe_unproved(_ALL_RUNS)
         if not self.runs:
             return "no run was completed"
-        return self._describe_untested() if self.reason_by_untested_kind else None
+        if self.reason_by_untested_kind:
+            return self._describe_untested()
+        return self._describe_untried() if self.untried_kinds else None
+
+    def _describe_untried(self) -> str:
+        sentence = f"the search has not tested {join_names(self.untried_kinds)}"
+        if minutes := self.first_pass_minutes:
+            return (
+                f"{sentence} yet. Its first pass needs about {minutes} min: run it again, or use `--minutes {minutes}`."
+            )
+        return (
+            f"{sentence}, because no such fault took effect. The reports of its runs say why. Run it again, or list the "
+            "other faults in a campaign, as in `faults: [partition, pause]`, and explore that."
+        )
 
     def _describe_untested(self) -> str:
         reason = next(iter(self.reason_by_untested_kind.values()))

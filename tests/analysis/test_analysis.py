@@ -26,7 +26,11 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.job_summary import JobSummary
 from rashomon.harness.run_result import RunResult
 from rashomon.home.app import make_home_app
-from tests.support.search_runs import capable_machine, damage  # noqa: F401
+from tests.support.search_runs import (  # noqa: F401
+    capable_machine,
+    damage,
+    no_required_kinds,
+)
 from tests.support.staged_search import MARKUP, SECRETS, StagedSearch
 
 pytestmark = pytest.mark.slow
@@ -167,6 +171,7 @@ def test_a_search_without_runs_claims_nothing(staged):
     assert "The verdict is unknown" in text_of(analysis_page(staged.analyze()))
 
 
+@pytest.mark.usefixtures("no_required_kinds")
 def test_two_settings_are_compared(tmp_path):
     staged = StagedSearch(tmp_path, {"fast": True}, {"fast": False})
     staged.add_stale_read(subject=0)
@@ -237,6 +242,7 @@ def test_the_output_after_an_error_is_shown_with_it(following):
     assert stack_trace(log, "ImportError: no metrics") == log
 
 
+@pytest.mark.usefixtures("no_required_kinds")
 def test_the_page_opens_with_the_answer(staged):
     staged.add_valid_run()
     assert re.search(

@@ -35,6 +35,12 @@ def capable_machine(monkeypatch):
         yield
 
 
+@pytest.fixture
+def no_required_kinds(monkeypatch):
+    """Let a search pass before it has tried each kind of fault, for the tests of its other conditions."""
+    monkeypatch.setattr("rashomon.harness.explore.real.search.required_kinds", lambda plan: [])
+
+
 def kill_at(*points, power=False):
     """Return a fault that kills all replicas at these crash points, or at any point."""
     return {"kill": {"target": "all", "power": power, "for_seconds": 0.05, "trigger": {"call": list(points or [ANY])}}}

@@ -30,7 +30,10 @@ from rashomon.simulation.explore.exploration import CaseResult
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, explore_run, findings_of
 from rashomon.simulation.generate.run import generate_run
 from rashomon.simulation.shrink.shrink import shrink
-from tests.support.search_runs import subjects_of
+from tests.support.search_runs import (
+    no_required_kinds,  # noqa: F401
+    subjects_of,
+)
 
 CASE = """\
 cluster: simulated
@@ -254,6 +257,7 @@ def test_a_search_in_a_real_system_limits_only_the_runs_of_the_case_as_written(t
 
 @pytest.mark.slow
 @pytest.mark.parametrize("verdict", ["valid", "unknown"])
+@pytest.mark.usefixtures("no_required_kinds")
 def test_a_search_in_a_real_system_cannot_pass_limits_that_no_run_verified(tmp_path, verdict):
     search = Search([real_subject(tmp_path, "workloads: register")[1]], SearchState(fingerprint="", seed=1))
     for outcome in (verdict, "valid", "valid"):

@@ -16,7 +16,15 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.run_result import GuaranteeTest, RunGuarantees
-from tests.support.search_runs import KILL_ONE, capable_machine, choice_of, damage, subject_of, violation  # noqa: F401
+from tests.support.search_runs import (  # noqa: F401
+    KILL_ONE,
+    capable_machine,
+    choice_of,
+    damage,
+    no_required_kinds,
+    subject_of,
+    violation,
+)
 
 TRIAL = Trial("shape", 0, choice_of(KILL_ONE), "kill")
 HELD = GuaranteeTest(guarantee="writes are kept", faults="crash", outcome="held")
@@ -125,6 +133,7 @@ def test_a_known_crash_does_not_explain_a_failed_start_with_a_new_error(search):
 
 
 @pytest.mark.parametrize(("anomaly", "verdict"), [("lost write", "unknown"), ("no progress", "valid")])
+@pytest.mark.usefixtures("no_required_kinds")
 def test_the_next_invocation_forgets_only_a_doubted_stall(search, anomaly, verdict):
     record_shared(search, violation(damage(anomaly, "crash")))
     search.state.set_aside_earlier_doubts()
@@ -132,6 +141,7 @@ def test_the_next_invocation_forgets_only_a_doubted_stall(search, anomaly, verdi
     assert search.outcome().verdict == verdict
 
 
+@pytest.mark.usefixtures("no_required_kinds")
 def test_a_run_that_also_fails_alone_is_set_aside(search):
     failed = RunOutcome("failed", "no quorum", "run")
     search.record(TRIAL, VALID)
@@ -215,6 +225,7 @@ def test_few_runs_exceed_the_budget_if_no_doubt_recurs(search):
     assert search.outcome().verdict == "unknown"
 
 
+@pytest.mark.usefixtures("no_required_kinds")
 def test_a_run_without_damage_that_is_left_to_the_next_invocation_is_set_aside(search):
     for _ in range(2):
         record_shared(search, RunOutcome("failed", "no quorum", "run"))

@@ -19,7 +19,10 @@ from rashomon.harness.explore.real.subject import make_subjects
 from rashomon.harness.run_result import Damage, GuaranteeTest, RunGuarantees
 from rashomon.harness.systems.start_lines.lines import FailedRestart
 from tests.support.consistency_tables import tally_of
-from tests.support.search_runs import STORE
+from tests.support.search_runs import (
+    STORE,
+    no_required_kinds,  # noqa: F401
+)
 from tests.support.start_lines import describe_operated_store
 
 
@@ -68,6 +71,7 @@ def finished_search(path: Path, *tests: GuaranteeTest, **keys: Any) -> Search:
         ("one", {"faults": ["partition", "pause"]}, None),
     ],
 )
+@pytest.mark.usefixtures("no_required_kinds")
 def test_a_search_is_unknown_unless_the_user_has_left_those_faults_out(
     tmp_path: Path, target: str, keys: dict[str, Any], untested: str | None
 ) -> None:
@@ -83,6 +87,7 @@ def test_a_search_is_unknown_unless_the_user_has_left_those_faults_out(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("rule", "exit_code"), [(TRACKED_FILES, 2), (DECIDED, 2), (REACHED_DATA, 0)])
+@pytest.mark.usefixtures("no_required_kinds")
 def test_a_search_is_unknown_if_no_run_could_decide_a_kind_of_fault(rule: HeldRule, exit_code: int) -> None:
     undecided = GuaranteeTest(guarantee="writes are kept", faults="power loss", reason=rule.name)
     assert finished_search(STORE, undecided).outcome().exit_code == exit_code

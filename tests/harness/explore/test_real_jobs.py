@@ -23,6 +23,7 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.runs.archive import pack_run
 from tests.harness.explore.test_real_search import LOST, VALID, after_first_pass, can_lose_power, describe, search_of  # noqa: F401
+from tests.support.search_runs import no_required_kinds  # noqa: F401
 
 pytestmark = pytest.mark.slow
 
@@ -41,6 +42,7 @@ PROVED = replace(LOST, order_anomalies=["lost write"])
         (replace(PROVED, anomalies=["lost write", "no progress"]), VALID, 5, {"lost write"}),
     ],
 )
+@pytest.mark.usefixtures("no_required_kinds")
 def test_what_load_could_explain_counts_only_if_it_recurs_alone(
     tmp_path, monkeypatch, together, alone, runs, anomalies
 ):
@@ -120,6 +122,7 @@ OVERLOADED = RunOutcome("unknown", "overloaded", "folder", is_overloaded=True)
 
 
 @pytest.mark.parametrize(("last", "verdict"), [(VALID, "valid"), (OVERLOADED, "unknown")])
+@pytest.mark.usefixtures("no_required_kinds")
 def test_a_run_whose_clients_were_overloaded_is_repeated_with_fewer(tmp_path, last, verdict):
     search = search_of(describe(tmp_path), replicas=3)
     counts = []

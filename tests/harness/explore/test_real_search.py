@@ -24,7 +24,10 @@ from rashomon.harness.explore.real.resume import campaign_path, find_resumption,
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.state import REPETITIONS
 from rashomon.harness.explore.real.trials import RunOutcome
-from tests.support.search_runs import subjects_of
+from tests.support.search_runs import (
+    no_required_kinds,  # noqa: F401
+    subjects_of,
+)
 from tests.support.snapshots import wording
 from tests.support.wired import require_networks
 
@@ -169,6 +172,7 @@ def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path)
     assert search.state.findings[0].reduction.rejected == []
 
 
+@pytest.mark.usefixtures("no_required_kinds")
 def test_each_system_needs_valid_runs(tmp_path):
     path = describe(tmp_path)
     search = search_of(path, systems=[path.name, {path.name: {"size": 2}}])
@@ -234,6 +238,7 @@ def test_a_workload_that_proves_nothing_makes_the_search_unknown_also_when_it_is
     )
 
 
+@pytest.mark.usefixtures("no_required_kinds")
 def test_a_run_that_could_not_be_checked_decides_only_its_own_invocation(tmp_path):
     search, outcomes = search_of(describe(tmp_path)), iter([VALID, RunOutcome("unknown", "too slow", "folder"), VALID])
     play(search, lambda case: next(outcomes), 3)

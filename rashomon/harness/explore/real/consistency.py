@@ -13,6 +13,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import PATTERNS
 from rashomon.harness.explore.real.state import Learned, SearchState
 from rashomon.harness.explore.real.subject import Subject
+from rashomon.harness.workloads import WORKLOADS
 
 
 def failing_kinds(subject: Subject) -> dict[str, str]:
@@ -29,14 +30,22 @@ def failing_kinds(subject: Subject) -> dict[str, str]:
     }
 
 
+def kinds_of_patterns(plan: Plan) -> list[str]:
+    return in_order(kind for pattern in plan.pattern_names for kind in plan.kinds_of(pattern))
+
+
+def required_kinds(plan: Plan) -> list[str]:
+    """Return the kinds of fault that have to take effect. Only the runs of a workload with a model record that."""
+    return kinds_of_patterns(plan) if any(WORKLOADS[name].model for name in plan.subject.workloads) else []
+
+
 def columns_of(plan: Plan) -> list[str]:
-    planned = (kind for pattern in plan.pattern_names for kind in plan.kinds_of(pattern))
-    return in_order([*USUAL_KINDS, *planned, *failing_kinds(plan.subject)])
+    return in_order([*USUAL_KINDS, *kinds_of_patterns(plan), *failing_kinds(plan.subject)])
 
 
 def excluded_kinds(plan: Plan) -> dict[str, str]:
     """Return the columns that no run will fill, each with the reason and what to change."""
-    planned = {NO_FAULT, *(kind for pattern in plan.pattern_names for kind in plan.kinds_of(pattern))}
+    planned = {NO_FAULT, *kinds_of_patterns(plan)}
     planned.update(kind for case in plan.subject.cases for kind in planned_kinds(case))
     reasons = dict.fromkeys(USUAL_KINDS, "The search may not use such a fault. Add one to the campaign's `faults`.")
     for pattern, reason in plan.reason_by_skipped_pattern.items():

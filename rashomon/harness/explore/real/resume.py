@@ -418,6 +418,21 @@ def _add_regressions(resumption: Resumption, searches: Sequence[SearchState], su
         resumption.notes.append(f"{findings} not tried again, because the selected cases do not allow the same run")
 
 
+def comparison_trials(search: Search, first_finding: int) -> Iterator[Trial]:
+    """Yield the runs that try the findings from an index on with the other systems, unless these have such a finding too."""
+    state = search.state
+    for index, finding in state.distinct_findings().items():
+        for number, subject in enumerate(search.subjects if index >= first_finding else ()):
+            if finding.is_final or any(own.anomalies == finding.anomalies for own in state.findings_of(number)):
+                continue
+            choice = fit_choice(finding.best.choice, subject, has_campaign_changed=True)
+            if choice is not None and not subject.why_impossible(choice):
+                words = f"{', '.join(finding.anomalies)} in {search.subjects[finding.subject].name}"
+                yield Trial(
+                    "regression", number, choice, words, MAX_REGRESSIONS + 1 + index * len(search.subjects) + number
+                )
+
+
 def _rebuild(
     saved: RunChoice, saved_subject: int, subjects: Sequence[Subject], has_campaign_changed: bool
 ) -> Iterator[tuple[int, RunChoice]]:

@@ -49,7 +49,7 @@ from rashomon.harness.explore.real.pattern_search import with_verdict
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
 from rashomon.harness.explore.real.preliminary import PreliminaryCluster
-from rashomon.harness.explore.real.resume import save_state
+from rashomon.harness.explore.real.resume import comparison_trials, save_state
 from rashomon.harness.explore.real.schedule import is_ending
 from rashomon.harness.explore.real.search import Search
 from rashomon.harness.explore.real.subject import load_entry
@@ -143,6 +143,7 @@ class SearchRunner:
         The runs of flows share the time, and end with it.
         """
         self._save()
+        self.search.repeats.regressions += comparison_trials(self.search, 0)
         with (
             self._capacity.measuring(),
             closing(self._workers),
@@ -447,7 +448,9 @@ class SearchRunner:
         self._new_runs += 1
         plan = search.plans[trial.subject]
         max_clients = plan.learned.max_clients
+        findings_before = len(search.state.findings)
         search.record(trial, outcome)
+        search.repeats.regressions += comparison_trials(search, findings_before)
         search.state.seconds = round(self._seconds_before + self._time.used_seconds, 3)
         self._save()
         self.display.outcome(trial, outcome, plan, max_clients)

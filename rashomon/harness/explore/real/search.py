@@ -12,7 +12,7 @@ from rashomon.harness.explore.real.accepted import note_accepted
 from rashomon.harness.explore.real.allowances import combine_allowances
 from rashomon.harness.explore.real.candidates import with_fewer_clients
 from rashomon.harness.explore.real.choice import Allowances, RunChoice
-from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds, failing_kinds
+from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds, failing_kinds, required_kinds
 from rashomon.harness.explore.real.episodes import expected_seconds
 from rashomon.harness.explore.real.findings import add_findings
 from rashomon.harness.explore.real.pattern_search import has_only_stale_reads, tried_patterns
@@ -20,6 +20,7 @@ from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.schedule import Scheduler
 from rashomon.harness.explore.real.state import Learned, Run, SearchState
 from rashomon.harness.explore.real.subject import Entry, Subject
+from rashomon.harness.explore.real.time_limit import overhead_seconds
 from rashomon.harness.explore.real.trials import RunOutcome, TargetedSearch, Trial
 from rashomon.harness.outcome import CommandOutcome, conclude, settings_of
 from rashomon.harness.spec.run import RunSpec
@@ -44,6 +45,7 @@ class Search(Scheduler):
         super().__init__(subjects, plans, state, regressions)
         self.has_occurred_by_entry: dict[str, bool] = {}
         """For the entries of `accept` that this invocation has matched, or whose finding it has repeated in a valid run."""
+        self._note_first_pass()
 
     @classmethod
     def is_finished(cls, subjects: Sequence[Subject], state: SearchState) -> bool:
@@ -111,6 +113,17 @@ class Search(Scheduler):
                 self.patterns.try_again(trial, outcome)
         self.repeats.note_suspects(trial, outcome)
         self.confirmations.drop_known()
+        self._note_first_pass()
+
+    def _note_first_pass(self) -> None:
+        """Store what the search lacks for a pass, so that readers of the state come to the same verdict."""
+        state = self.state
+        state.required_kinds = dict(enumerate(map(required_kinds, self.plans)))
+        state.first_pass_seconds_left = sum(
+            expected_seconds(trial.choice, state.learned[trial.subject].failover_seconds or 0.0)
+            + overhead_seconds(state, trial.subject)
+            for trial in self.patterns.openings()
+        )
 
     def _note_accepted(self, trial: Trial, outcome: RunOutcome) -> None:
         note_accepted(self.state, trial, outcome)

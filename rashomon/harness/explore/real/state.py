@@ -466,6 +466,10 @@ class SearchState(BaseModel):
     """The columns of each system's consistency report, including those that no run has reached."""
     unknown_kinds: dict[int, list[str]] = {}
     """For each system, the `excluded_kinds` whose open cells are `unknown`, because the replicas do not restart."""
+    required_kinds: dict[int, list[str]] = {}
+    """For each system, the kinds of fault that have to take effect before it can pass. Earlier versions did not store them."""
+    first_pass_seconds_left: float = Field(default=0.0, ge=0, le=1e9)
+    """The expected time of the runs that remain until each kind of fault has been tried on each system."""
     excluded_kinds: dict[int, dict[str, str]] = {}
     """The columns that no run will fill, each with the reason. Earlier versions did not store them."""
 
@@ -512,6 +516,10 @@ class SearchState(BaseModel):
         found = (name for finding in findings for name in finding.anomalies)
         tally = Tally.of(name, expectation, runs, dict.fromkeys(found))
         tally.reason_by_untested_kind = self._untested_kinds(subject)
+        tried = {kind for run in self.runs if run.subject == subject and run.guarantees for kind in run.guarantees.met}
+        tally.untried_kinds = [kind for kind in self.required_kinds.get(subject, ()) if kind not in tried]
+        if self.first_pass_seconds_left:
+            tally.first_pass_minutes = math.ceil((self.seconds + self.first_pass_seconds_left) / 60)
         for earlier in self.earlier_findings:
             if earlier.is_pending and (finding := earlier.finding).subject == subject:
                 label = f"earlier finding {earlier.number + 1}"

@@ -78,7 +78,7 @@ def test_a_schedule_of_hours_ends_after_its_failovers_and_can_be_replayed(trial)
 
 
 def test_two_clusters_at_once_have_no_finding_and_leave_nothing_behind(trial):
-    write_campaign(trial, systems="etcd", workloads="register", duration_seconds=12)
+    write_campaign(trial, systems="etcd", workloads="register", faults=["partition", "kill"], duration_seconds=12)
     code, output = trial.run("explore", "plan.yaml", "--runs", "3", "--jobs", "2")
     assert code == 0, output
     assert not trial.running()
