@@ -16,6 +16,7 @@ from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.explore.real.episodes import single_episodes
 from rashomon.harness.explore.real.resume import fit_choice
 from rashomon.harness.history.faults import find_injections
+from rashomon.harness.workloads.replica_activity import AcknowledgedChange, ReplicaActivity
 from tests.harness.explore.test_real_search import (  # noqa: F401
     POSSIBLE_PATTERNS,
     VALID,
@@ -59,7 +60,7 @@ def test_a_slow_cluster_plays_more_patterns_than_a_fast_one(tmp_path):
     slow = first_pass(search)
     fast = first_pass(search_of(describe(tmp_path)), lambda trial: replace(SLOW, cluster_seconds=4.0))
     assert len(slow) < len(fast) < len(POSSIBLE_PATTERNS) / 2
-    assert {name for run in search.state.runs for name in run.patterns} >= POSSIBLE_PATTERNS
+    assert {run.words for trial in slow for run in (trial, *trial.later)} == POSSIBLE_PATTERNS
     assert "clean stops and crashes" not in {later.words for trial in slow for later in trial.later}
 
 
@@ -86,7 +87,7 @@ def test_patterns_that_a_run_has_not_reached_get_another_cluster(tmp_path):
     trial = after_opening(search)
     first, second, *_ = single_episodes(trial.choice)
     search.record(trial, replace(SLOW, injections=len(first.faults) + len(second.faults)))
-    assert search.state.runs[-1].patterns == [trial.words, trial.later[0].words]
+    assert {trial.pattern_key, trial.later[0].pattern_key} <= search.state.runs_by_shape.keys()
     assert {(0, later.words) for later in trial.later[1:]} <= {*search.patterns.untried_patterns()}
 
 
@@ -124,6 +125,13 @@ def test_a_finding_is_tried_alone_only_after_the_opening(tmp_path):
     search.record(search.next_trial(), replace(lost, suspected_injections={0: [1]}))
     assert after_opening(search).purpose == "isolation"
     assert not search.patterns.openings()
+
+
+def test_the_keys_to_read_back_were_last_changed_shortly_before_a_fault_or_a_healing():
+    activity = ReplicaActivity()
+    for time, key in enumerate(["old", "a", "busy", "b", "c", "d", "busy"]):
+        activity.record_change("n1", AcknowledgedChange(time, time, key))
+    assert activity.keys_changed_before([0, 4, 7], 2) == ["a", "b", "d", "busy"]
 
 
 def durations(search):

@@ -58,7 +58,6 @@ class NamespacesOfServices(Namespaces):
 
     def find_proxies(self) -> None:
         self.wire.set_upstreams([(*proxy, replica) for proxy, replica in self._proxies.read().items()])
-        self.own_proxy_containers = self._proxies.containers
 
     def apply(self, changes: Mapping[Link, Condition]) -> None:
         super().apply(changes)

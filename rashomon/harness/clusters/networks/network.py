@@ -50,8 +50,6 @@ class ClusterNetwork(ABC):
     """A message that names the features which the network lacks on this machine, such as packet faults. None if all
     features are available.
     """
-    own_proxy_containers: frozenset[str] = frozenset()
-    """The containers in which `find_proxies` has found proxies."""
 
     @property
     def proxy_server(self) -> str | None:

@@ -64,7 +64,6 @@ def fold_runs(state: SearchState) -> None:
 def _total(runs: Sequence[Run]) -> Run:
     first = runs[0]
     first.count = sum(run.count for run in runs)
-    first.patterns = list(dict.fromkeys(pattern for run in runs for pattern in run.patterns))
     if shown := [run.guarantees for run in runs if run.guarantees]:
         first.guarantees = _total_guarantees(shown)
     return first

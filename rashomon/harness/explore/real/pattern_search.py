@@ -163,13 +163,13 @@ class PatternSearch:
             has_passed = outcome.verdict == "valid" or has_only_stale_reads(trial, outcome)
             self._state.first_tries[trial.pattern_key] = "" if has_passed else outcome.reason
         else:
-            for tried in tried_patterns(trial, outcome):
+            for tried in _tried_patterns(trial, outcome):
                 self._count_pattern(tried, outcome)
 
     def try_again(self, trial: Trial, outcome: RunOutcome) -> None:
         """Take back the count of a run's patterns, because its finding may have hidden what they do."""
         state = self._state
-        keys = [tried.pattern_key for tried in tried_patterns(trial, outcome)]
+        keys = [tried.pattern_key for tried in _tried_patterns(trial, outcome)]
         state.runs_by_shape = dict(Counter(state.runs_by_shape) - Counter(keys))
         state.shapes_with_findings = [key for key in state.shapes_with_findings if key not in keys]
 
@@ -242,7 +242,7 @@ def _can_follow(plan: Plan, first: Trial, later: Trial) -> bool:
     )
 
 
-def tried_patterns(trial: Trial, outcome: RunOutcome) -> list[Trial]:
+def _tried_patterns(trial: Trial, outcome: RunOutcome) -> list[Trial]:
     """Return the runs of single patterns that a run stands for. It may have ended before its later episodes."""
     played = count_played(trial.choice, outcome.injections)
     return [trial, *trial.later][: max(1, played)] if trial.purpose == "shape" else []

@@ -184,7 +184,9 @@ class Plan:
         faults: list[tuple[str, OptionsByName]] = []
         for fault, given in (fault for name in self.pattern_names for fault in self.pattern_of(name).all_faults):
             options = {option: value for option, value in given.items() if option != "for_seconds"}
-            crash = self.subject.allowed(fault, {"power": False, **options}) if fault == "kill" else None
+            crash = (
+                self.subject.allowed(fault, {"power": False, **options}) if fault_traits(fault).kills_target else None
+            )
             if (item := crash or self.subject.allowed(fault, options)) and not leaves_trace(fault):
                 faults.append(split_named(item))
         return faults

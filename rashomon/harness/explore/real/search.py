@@ -15,7 +15,7 @@ from rashomon.harness.explore.real.choice import Allowances, RunChoice
 from rashomon.harness.explore.real.consistency import columns_of, excluded_kinds, failing_kinds, required_kinds
 from rashomon.harness.explore.real.episodes import expected_seconds
 from rashomon.harness.explore.real.findings import add_findings
-from rashomon.harness.explore.real.pattern_search import has_only_stale_reads, tried_patterns
+from rashomon.harness.explore.real.pattern_search import has_only_stale_reads
 from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.schedule import Scheduler
 from rashomon.harness.explore.real.state import Learned, Run, SearchState
@@ -79,7 +79,6 @@ class Search(Scheduler):
         names = ("verdict", "reason", "folder", "overhead_seconds", "guarantees", "doubted")
         outcome_fields = {name: getattr(outcome, name) for name in names}
         outcome_fields["anomalies"] = outcome.confirmed_anomalies
-        outcome_fields["patterns"] = [tried.words for tried in tried_patterns(trial, outcome)]
         outcome_fields["set_aside"] = "failed" if outcome.verdict == "failed" else outcome.set_aside
         case = self.case_of(trial)
         is_slowed = outcome.is_overloaded or case.needs_sync_tracing

@@ -119,8 +119,6 @@ class Run(BaseModel):
     reason: str
     folder: str
     anomalies: list[str] = []
-    patterns: list[str] = []
-    """The fault patterns that the run has tried. Earlier versions did not store them."""
     settings: list[str] = []
     """See `settings_of`. Earlier versions did not store them."""
     set_aside: SetAside | None = "earlier"
@@ -138,7 +136,7 @@ class Run(BaseModel):
     """The run with which the next invocation settles the doubts about this run."""
     due_attempt: int = Field(default=1, ge=1)
     count: int = Field(default=1, ge=1, le=10**7)
-    """The number of runs. In a total, `patterns` and `guarantees` cover all of them, and the rest describes the first."""
+    """The number of runs. In a total, `guarantees` covers all of them, and the rest describes the first."""
     number: int | None = None
     """The number under which the run was printed. None if no earlier run has been folded since."""
 

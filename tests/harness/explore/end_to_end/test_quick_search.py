@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from rashomon.harness.engine.idle_time import SETTLING_SECONDS
-from rashomon.harness.history.events import SavedHistory
+from rashomon.harness.history.events import AIMED, SavedHistory
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.runs.stale_read_chance import MISSED_CHANCE
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
@@ -73,6 +73,10 @@ def test_a_schedule_of_hours_ends_after_its_failovers_and_can_be_replayed(trial)
     writes = [event["time"] for event in history if (event["type"], event["f"]) == ("ok", "write")]
     assert injections[0].began >= SETTLING_SECONDS * 1e9
     assert all(any(injection.began < time < injection.healing_at for time in writes) for injection in injections)
+    between = (event for event in history if injections[0].ended < event["time"] < injections[1].began)
+    read_back = [event for event in between if event.get(AIMED) and event["type"] == "ok"]
+    for replica in ("n1", "n2", "n3"):
+        assert len({event["key"] for event in read_back if event["replica"] == replica}) > 3
     code, output = trial.run("replay", "results/latest")
     assert code == 0, output
 
