@@ -46,10 +46,10 @@ def test_a_short_search_is_unknown_and_says_how_long_its_first_pass_is():
     outcome = search.outcome()
     assert outcome.exit_code == 2
     match = re.search(
-        r"has not tested (.*) yet. Its first pass needs about (\d+) min: run it again, or use `--minutes \2`",
+        r"\(missing: (.*)\). Its first pass needs about (\d+) min: run it again, or use `--minutes \2`",
         outcome.describe_exit_code(),
     )
-    assert match[1] == "pause, crash, power loss and restart"
+    assert match[1] == "pause, crash, power loss, restart"
     assert int(match[2]) > 10
 
 
@@ -64,7 +64,7 @@ def test_a_kind_without_any_effect_is_not_a_matter_of_time():
     play_first_pass(search, without="power loss")
     outcome = search.outcome()
     assert outcome.exit_code == 2
-    assert "has not tested power loss, because no such fault took effect" in outcome.describe_exit_code()
+    assert "(missing: power loss), because no such fault took effect" in outcome.describe_exit_code()
 
 
 def test_earlier_invocations_count_and_the_saved_state_has_the_same_verdict():
