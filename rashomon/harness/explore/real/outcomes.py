@@ -22,6 +22,7 @@ from rashomon.harness.diagnosis.fault_kinds import kinds_of_faults, planned_kind
 from rashomon.harness.explore.real.allowances import needed_allowances
 from rashomon.harness.explore.real.episodes import expected_seconds
 from rashomon.harness.explore.real.flow_search import flow_search_class
+from rashomon.harness.explore.real.playbook import RANDOM_RUN
 from rashomon.harness.explore.real.point_suspects import suspects_of
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
 from rashomon.harness.explore.real.values import learn_acceptance
@@ -137,7 +138,8 @@ def _with_measurements(
     calls = list(read_calls(history, check_options(case)))
     rows = result.counts.faults if result.counts else ()
     role = make_system(case.system.name, case.system.options).leader_role or LEADER
-    outages = leader_outages(result.injections, calls, case.initial_members, rows, role)
+    faults = () if trial.words == RANDOM_RUN else result.injections  # random faults can rightly delay a failover
+    outages = leader_outages(faults, calls, case.initial_members, rows, role)
     failovers = [wait.length for _, wait in outages if wait]
     misses = [fault.ended - fault.began for fault, wait in outages if fault.ended and not wait]
     return replace(

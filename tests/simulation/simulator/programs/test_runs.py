@@ -16,6 +16,7 @@ from rashomon.harness.explore.real.search import Search
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.trace_file import read_step_file
 from rashomon.simulation.simulator.programs import node_log
+from tests.harness.explore.test_real_search import random_choices
 from tests.simulation.simulator.programs.support import (
     REAL_TIME,
     both_clocks,
@@ -157,5 +158,5 @@ def test_kills_and_duplicates_are_explored_only_if_the_campaign_names_them(
     )
     subjects = subjects_of(tmp_path / "echo.yaml")
     search = Search(subjects, new_state(subjects, 1))
-    cases = [search.case_of(search.patterns.randomized(number)) for number in range(20)]
+    cases = [subjects[0].case(choice) for choice in random_choices(search.plans[0], 20)]
     assert {fault for case in cases for fault in case.allowed_faults} == expected
