@@ -289,7 +289,13 @@ def _describe_start(resumption: Resumption) -> list[str]:
 def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
     """Yield sentences about this invocation's repetitions of the runs that failed before."""
     yield from map(describe_recheck, search.state.earlier_findings)
-    verdicts = Counter(run.verdict for run in search.state.runs[runs_before:] if run.purpose == "regression")
+    verdicts = Counter(
+        "with accepted findings"
+        if run.verdict == "valid" and run.guarantees and run.guarantees.accepted
+        else run.verdict
+        for run in search.state.runs[runs_before:]
+        if run.purpose == "regression"
+    )
     counts = [f"{count} {verdict}" for verdict, count in verdicts.most_common()]
     counts += [f"{len(search.repeats.regressions)} not reached"] if search.repeats.regressions else []
     if counts:

@@ -24,9 +24,17 @@ from rashomon.harness.explore.real.trials import Trial
 from rashomon.harness.run_result import RunGuarantees, RunResult
 from tests.harness.explore.test_real_resume import explore  # noqa: F401
 from tests.harness.explore.test_real_search import VALID, can_lose_power  # noqa: F401
-from tests.support.search_runs import POWER_LOSS, STORE, choice_of, damage, subjects_of, violation
+from tests.support.search_runs import (
+    POWER_LOSS,
+    STORE,
+    choice_of,
+    damage,
+    no_required_kinds,  # noqa: F401
+    subjects_of,
+    violation,
+)
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_required_kinds")]
 
 LOSS = Behavior(kind="lost_before", name="takeover", seconds=1.04)
 FINDING = violation(damage("lost write", "crash", behaviors=[LOSS]))
@@ -164,6 +172,19 @@ def test_a_finding_that_is_accepted_by_its_file_is_repeated_once_in_each_invocat
         assert trials[0].choice == failed.choice
         assert ("no longer seen: {finding: " in output) == (outcome is VALID)
     assert "accepted: 6 findings, replica behind. Reason: Known." in output
+
+
+def test_the_pattern_of_an_accepted_finding_gets_no_run_besides_the_repeat(explore):  # noqa: F811
+    Path("plan.yaml").write_text("systems: mine.yaml\nworkloads: register\n")
+    (failed,), _, output = explore(BEHIND)
+    accepted = paste_printed_entry(output, "mine.yaml")
+    file = Path(yaml.safe_load(accepted.guarantees.accepted[0].entry)["finding"])
+    reduced = {failed.words: failed.choice.faults[:1]}
+    file.write_text(yaml.safe_dump({**yaml.safe_load(file.read_text()), "faults": reduced}))
+    (repeat, *others), _, output = explore(accepted, "--runs", "3")
+    assert repeat.choice.faults_name == failed.words
+    assert others and failed.pattern_key not in [item.pattern_key for trial in others for item in (trial, *trial.later)]
+    assert "Seeds that failed before: 1 with accepted findings." in output
 
 
 def test_a_repeat_without_a_verdict_does_not_say_that_the_finding_is_gone(explore):  # noqa: F811

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from dataclasses import replace
 
 from rashomon.faults.targets import LEADER
 from rashomon.harness.campaign.expectation import Expectation
@@ -130,6 +131,14 @@ class Search(Scheduler):
             self.has_occurred_by_entry.setdefault(trial.words, False)
         for damage in outcome.guarantees.accepted if outcome.guarantees else ():
             self.has_occurred_by_entry[damage.entry] = True
+            pattern = replace(trial, words=trial.choice.faults_name)
+            is_pattern = pattern.words in self.plans[trial.subject].pattern_names
+            if (
+                damage.entry == trial.words
+                and is_pattern
+                and pattern.pattern_key not in self.state.shapes_with_findings
+            ):
+                self.state.shapes_with_findings.append(pattern.pattern_key)  # the repeat stands in for its runs
 
     def _plan_again(self, subject: int) -> None:
         state = self.state
