@@ -438,7 +438,15 @@ def test_logs_can_be_read_during_a_start_and_after_it_has_failed(
         monkeypatch.delenv("STORE_PASSWORD")  # as in another terminal
         wait_for(lambda: "Please check" in trial.run("logs", "n1")[1], 100)
         assert trial.run("logs", "n1")[1].startswith("password ***\n")
-        (next(filter(Path.is_dir, trial.state.rglob("n1"))) / "enough").touch()
+
+        def end_replicas() -> bool:
+            """`check-client` tries a whole cluster after the single replica."""
+            with suppress(OSError):  # a cluster is being removed
+                for directory in trial.state.glob("*/data/*/n?"):
+                    (directory / "enough").touch()
+            return process.poll() is not None
+
+        wait_for(end_replicas, 100)
         output, _ = process.communicate(timeout=100)
     assert process.returncode == 4
     words = " ".join(output.split())
