@@ -371,11 +371,10 @@ def _operation(given: _JsonObject) -> Operation:
 
 def _too_deep(value: Any, limit: int) -> bool:
     """Return whether `value` is nested deeper than `limit`. Encoding a very deeply nested value would crash the replica."""
-    if isinstance(value, dict):
-        return limit == 0 or any(_too_deep(part, limit - 1) for part in value.values())
-    if isinstance(value, list):
-        return limit == 0 or any(_too_deep(part, limit - 1) for part in value)
-    return False
+    if not isinstance(value, dict | list):
+        return False
+    parts = value.values() if isinstance(value, dict) else value
+    return limit == 0 or any(_too_deep(part, limit - 1) for part in parts)
 
 
 def _json(status: int, body: bytes) -> Response:

@@ -22,18 +22,10 @@ class SkewableClock:
     def __init__(self, source: TimeSource = time.monotonic) -> None:
         self._source = source
         self._lock = threading.Lock()
-        self._offset_seconds = 0.0
-        self._rate = 1.0
+        self.offset_seconds = 0.0
+        self.rate = 1.0
         self._set_at = source()
         self._latest = self._set_at
-
-    @property
-    def offset_seconds(self) -> float:
-        return self._offset_seconds
-
-    @property
-    def rate(self) -> float:
-        return self._rate
 
     def now(self) -> float:
         """Return the skewed time in seconds. The value never decreases."""
@@ -46,8 +38,8 @@ class SkewableClock:
             raise ValueError(f"the rate of a clock must be above 0, not {rate}")
         with self._lock:
             self._advance()  # update `_latest`, so that the clock cannot fall below the time it has reached
-            self._offset_seconds = offset_seconds
-            self._rate = rate
+            self.offset_seconds = offset_seconds
+            self.rate = rate
             self._set_at = self._source()
 
     def true_seconds_until(self, shown: float) -> float:
@@ -55,10 +47,10 @@ class SkewableClock:
         with self._lock:
             if self._advance() >= shown:
                 return 0.0
-            return max(0.0, (shown - self._skewed()) / self._rate)
+            return max(0.0, (shown - self._skewed()) / self.rate)
 
     def _skewed(self) -> float:
-        return self._set_at + self._offset_seconds + (self._source() - self._set_at) * self._rate
+        return self._set_at + self.offset_seconds + (self._source() - self._set_at) * self.rate
 
     def _advance(self) -> float:
         self._latest = max(self._latest, self._skewed())

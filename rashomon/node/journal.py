@@ -66,7 +66,8 @@ class Journal:
         """The size of the partial write that was truncated when the journal was opened."""
         self.syncs = 0
         self._descriptor = os.open(path, os.O_WRONLY)
-        self._durable_bytes = os.lseek(self._descriptor, 0, os.SEEK_END)
+        self.size_bytes = os.lseek(self._descriptor, 0, os.SEEK_END)
+        """The size of the file, as of the last sync."""
         self._pending = bytearray()
         self._replaces = False
         """Whether the next sync replaces the whole file by `_pending`, instead of appending it."""
@@ -105,11 +106,6 @@ class Journal:
         """Whether there is anything to sync."""
         return self._replaces or bool(self._pending)
 
-    @property
-    def size_bytes(self) -> int:
-        """The size of the file, as of the last sync."""
-        return self._durable_bytes
-
     def append(self, record: Record) -> None:
         """Add a record, which is durable after the next `sync`. Raises `TypeError` or `ValueError` if it isn't JSON."""
         self._pending += _frame(self.record_count, record)
@@ -134,7 +130,7 @@ class Journal:
             else:
                 write_all(self._descriptor, self._pending)
                 sync_data(self._descriptor)
-                self._durable_bytes += len(self._pending)
+                self.size_bytes += len(self._pending)
             self._write_durable_count()
         except OSError as error:
             # Never retry: a second sync could succeed without writing the data that the first sync lost.
@@ -159,7 +155,7 @@ class Journal:
         os.close(self._descriptor)
         self._descriptor = -1  # if the next line fails, `close` must not close another file that got the same number
         self._descriptor = os.open(self.path, os.O_WRONLY)
-        self._durable_bytes = os.lseek(self._descriptor, 0, os.SEEK_END)
+        self.size_bytes = os.lseek(self._descriptor, 0, os.SEEK_END)
 
 
 def _file_header(durable_count: int) -> bytes:

@@ -290,7 +290,7 @@ def ping(address: str, timeout_seconds: float) -> PingResult:
 def _try_ping(
     address: str, timeout_seconds: float, deadline: float
 ) -> tuple[Literal["ok", "timeout", "refused", "closed"], str]:
-    connection = _connection_to(address, timeout_seconds)
+    connection = http.client.HTTPConnection(*_host_and_port(address), timeout=timeout_seconds)
     try:
         connection.connect()
         connection.sock.settimeout(max(0.001, deadline - time.monotonic()))
@@ -312,11 +312,6 @@ def _try_ping(
 def check_address(address: str) -> None:
     """Raise `ValueError` unless `address` is an HTTP URL with a host and a port."""
     _host_and_port(address)
-
-
-def _connection_to(address: str, timeout_seconds: float) -> http.client.HTTPConnection:
-    host, port = _host_and_port(address)
-    return http.client.HTTPConnection(host, port, timeout=timeout_seconds)
 
 
 def _host_and_port(address: str) -> tuple[str, int]:

@@ -183,8 +183,7 @@ class MultiPaxosInvariants(LogInvariants):
             case "accepted":
                 self._on_accepted(replica, message)
             case "commit":
-                if message["commit"] > self.decided:
-                    self._report_undecided(replica, message["commit"])
+                self._check_decided(replica, message["commit"])
             case "prepare":
                 self._check_owner(replica, as_ballot(message["ballot"]))
             case "promise":
@@ -196,9 +195,7 @@ class MultiPaxosInvariants(LogInvariants):
                     self._check_chosen(replica, slot, decree)
 
     def _check_snapshot(self, replica: str, snapshot: Message) -> None:
-        if snapshot["applied"] > self.decided:
-            self._report_undecided(replica, snapshot["applied"])
-        else:
+        if self._check_decided(replica, snapshot["applied"]):
             self.check_snapshot(replica, snapshot["applied"], snapshot["machine"], snapshot["clients"])
 
     def _on_promise(self, replica: str, message: Message) -> None:
@@ -210,8 +207,7 @@ class MultiPaxosInvariants(LogInvariants):
                 f"It promised {ballot_name(ballot)}, but had only {ballot_name(acceptor.promised)} on disk.",
                 replica,
             )
-        if message["applied"] > self.decided:
-            self._report_undecided(replica, message["applied"])
+        self._check_decided(replica, message["applied"])
         reported = {slot: (as_ballot(accepted_ballot), decree) for slot, accepted_ballot, decree in message["accepted"]}
         for slot, accepted in acceptor.accepted.items():
             if slot > message["applied"] and reported.get(slot) != accepted:
@@ -233,8 +229,7 @@ class MultiPaxosInvariants(LogInvariants):
             self.violated(OWNER, f"{replica} reused {ballot_name(ballot)} after a restart.", replica)
 
     def _on_accept(self, replica: str, message: Message) -> None:
-        if message["commit"] > self.decided:
-            self._report_undecided(replica, message["commit"])
+        self._check_decided(replica, message["commit"])
         ballot = as_ballot(message["ballot"])
         if ballot not in self.proposed:
             self._check_owner(replica, ballot)
@@ -307,6 +302,12 @@ class MultiPaxosInvariants(LogInvariants):
         elif chosen != decree:
             voters = next((min(vote.voters) for vote in self.votes[slot].values() if vote.value == chosen), replica)
             self._report_conflict(f"slot {slot}", voters, chosen, replica, decree)
+
+    def _check_decided(self, replica: str, last: int) -> bool:
+        """Check that all slots up to `last` are chosen, and return whether they are."""
+        if last > self.decided:
+            self._report_undecided(replica, last)
+        return last <= self.decided
 
     def _report_undecided(self, replica: str, last: int) -> None:
         slot = self.decided + 1

@@ -580,14 +580,14 @@ class PrimaryBackup(RecordCountingProtocol):
     # ---- state transfer and compaction
 
     def _state(self) -> Record:
-        machine, clients = self.machine.snapshot(), dict(self.clients)
+
         return {
             "type": "state",
             "view": self.view,
             "admitted": self.admitted,
             "applied": self.applied,
-            "machine": machine,
-            "clients": clients,
+            "machine": self.machine.snapshot(),
+            "clients": dict(self.clients),
         }
 
     def _state_for(self, peer: str) -> Message:

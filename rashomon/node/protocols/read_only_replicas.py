@@ -494,7 +494,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         fetch = self.fetches[key]
         fetch.sent_at = self.io.now()
         self.next_id += 1
-        self.fetching = {id: other for id, other in self.fetching.items() if other != key}
+        self._forget_fetch_ids(key)
         self.fetching[self.next_id] = key
         self.io.send(self.origin, {"type": "fetch", "id": self.next_id, "operation": fetch.operation})
 
@@ -525,9 +525,12 @@ class ReadOnlyReplicas(RecordCountingProtocol):
                 self._send_fetch(key)
 
     def _give_up_fetch(self, key: str, outcome: Outcome) -> None:
-        self.fetching = {id: other for id, other in self.fetching.items() if other != key}
+        self._forget_fetch_ids(key)
         for requester, _ in self.fetches.pop(key).waiters:
             self._reply(requester, outcome)
+
+    def _forget_fetch_ids(self, key: str) -> None:
+        self.fetching = {id: other for id, other in self.fetching.items() if other != key}
 
     # ---- the state
 

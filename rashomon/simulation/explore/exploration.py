@@ -222,10 +222,9 @@ class CaseResult:
             if finding.kind in self.findings:
                 self.findings[finding.kind].runs += 1
             else:
-                self.findings[finding.kind] = DistinctFinding(
-                    finding.kind, finding.sentence, seed, recording=result.recording
-                )
-                new.append(self.findings[finding.kind])
+                distinct = DistinctFinding(finding.kind, finding.sentence, seed, recording=result.recording)
+                self.findings[finding.kind] = distinct
+                new.append(distinct)
         return new
 
 
@@ -304,7 +303,7 @@ class Exploration:
         self._executor = executor
         limits = [budget.runs if limit is None else limit for limit in max_runs or [None] * len(cases)]
         self._queues = [_CaseQueue(result, limit) for result, limit in zip(self.cases, limits, strict=True)]
-        self._next_queue = 0
+        self._turns = itertools.cycle(self._queues)
 
     def outcome(self, error_code: int = 0) -> CommandOutcome:
         """Return the outcome of the runs so far. `error_code` is the exit code of an error that ended the exploration."""
@@ -384,12 +383,7 @@ class Exploration:
         """Return the queue of the next case in round-robin order, or None if time is up or no case needs another run now."""
         if self.budget.minutes is not None and self.seconds >= self.budget.minutes * 60:
             return None
-        for step in range(len(self._queues)):
-            number = (self._next_queue + step) % len(self._queues)
-            if self._queues[number].wants_run():
-                self._next_queue = number + 1
-                return self._queues[number]
-        return None
+        return next(filter(_CaseQueue.wants_run, itertools.islice(self._turns, len(self._queues))), None)
 
     def _count_results(self, on_found: Callable[[CaseResult, int, list[DistinctFinding]], None]) -> None:
         for queue in self._queues:

@@ -7,10 +7,10 @@ import time
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from rashomon.harness.campaign.checks import check_options, make_checkers
+from rashomon.harness.campaign.checks import make_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.checkers.checker import CheckerTraits, Limits
+from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.checkers.diagnosis import AcceptedDamage
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.conditions import causes_first
@@ -28,7 +28,7 @@ from rashomon.harness.systems.by_name import system_of
 from rashomon.node.registry import declared_traits
 from rashomon.simulation.explore.coverage import Coverage, count_configuration, count_events
 from rashomon.simulation.explore.subject_kinds import subject_kind
-from rashomon.simulation.runs.real_time_checks import rule_out_delays
+from rashomon.simulation.runs.real_time_checks import rule_out_delays, serial_check_options
 from rashomon.simulation.simulator.programs.mistakes import ProgramMistake
 from rashomon.simulation.simulator.run import SimulationResult, simulate
 
@@ -245,10 +245,7 @@ def _summarize(
 def _run_checkers(
     spec: RunSpec, simulated: SimulationResult, interrupt: threading.Event | None
 ) -> tuple[list[CheckResult], list[AcceptedDamage]]:
-    limits = Limits(spec.checks.time_limit_seconds, spec.checks.memory_limit_mb, jobs=1)
-    if interrupt is not None:
-        limits = replace(limits, cancelled=interrupt.is_set)
-    options = check_options(spec, limits)
+    options = serial_check_options(spec, interrupt)
     acceptance = KnownFindings(spec, simulated.events, lambda: simulated.statuses)
     results = acceptance.check(make_checkers(spec, without=_MEASUREMENTS), options)
     return results, acceptance.accepted()

@@ -18,6 +18,7 @@ from rashomon.simulation.generate.protocol_runs import generate_protocol_run
 from rashomon.simulation.runs.real_time_checks import confirm_in_real_time, rule_out_crash, rule_out_delays
 from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.simulation.simulator.run import SimulationResult, simulate
+from rashomon.simulation.updated import updated
 
 
 class SubjectKind(ABC):
@@ -100,5 +101,5 @@ def _randomized_or_as_written(case: RunSpec, seed: int, randomize: Callable[[Run
     """Return the randomized run for a seed. If the case has limits under `require`, odd seeds run it as it is written."""
     name = f"{without_seed(case.case)}, seed {seed}"
     if case.require and seed % 2:
-        return case.model_copy(update={"case": name, "seed": seed, "cluster": "simulated", "explore": None})
-    return randomize(case.model_copy(update={"case": name}), seed)
+        return updated(case, case=name, seed=seed, cluster="simulated", explore=None)
+    return randomize(updated(case, case=name), seed)

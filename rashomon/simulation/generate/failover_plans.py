@@ -36,6 +36,7 @@ from rashomon.node.machine import Operation
 from rashomon.simulation.generate.option_values import log_uniform, override_options, run_rng
 from rashomon.simulation.generate.targeted_faults import aimable_outages
 from rashomon.simulation.generate.triggered_faults import FaultPool
+from rashomon.simulation.updated import updated
 
 # Times are multiples of `ExploreSpec.election_seconds`.
 _LATENCIES = (0.004, 0.015)
@@ -73,25 +74,23 @@ def with_failover_plan(run: RunSpec, faults: FaultPool, allowed: ExploreSpec) ->
     if allowed.network:
         delay_ms = max(simulation.delay_ms, round(1000 * unit * log_uniform(rng, *_LATENCIES), 1))
         jitter_ms = rng.choice((0.0, delay_ms / 2))
-        simulation = simulation.model_copy(update={"delay_ms": delay_ms, "jitter_ms": jitter_ms, "overtaking": 1.0})
+        simulation = updated(simulation, delay_ms=delay_ms, jitter_ms=jitter_ms, overtaking=1.0)
     timeout = max(run.clients.timeout_seconds, round(unit * _CLIENT_TIMEOUT, 2))
-    clients = {"concurrency": _MAX_CLIENTS, "timeout_seconds": timeout, "mode": "pinned"}
-    run = run.model_copy(
-        update={
-            "workload": override_options(run.workload, _WORKLOAD_OPTIONS, rng),
-            "clients": run.clients.model_copy(update=clients),
-            "simulation": simulation,
-            "minimum_operations": 0,
-        }
+
+    run = updated(
+        run,
+        workload=override_options(run.workload, _WORKLOAD_OPTIONS, rng),
+        clients=updated(run.clients, concurrency=_MAX_CLIENTS, timeout_seconds=timeout, mode="pinned"),
+        simulation=simulation,
+        minimum_operations=0,
     )
     plan = FailoverPlan(leader_messages=leader_messages, rounds=list(_Planner(run, faults, unit, rng).rounds()))
     name = "+".join(plan.faults)
-    return run.model_copy(
-        update={
-            "failover_plan": plan,
-            "nemesis": run.nemesis.model_copy(update={"name": name, "streams": []}),
-            "duration_seconds": round(1 + sum(step.seconds for step in plan.steps if isinstance(step, WaitStep)), 1),
-        }
+    return updated(
+        run,
+        failover_plan=plan,
+        nemesis=updated(run.nemesis, name=name, streams=[]),
+        duration_seconds=round(1 + sum(step.seconds for step in plan.steps if isinstance(step, WaitStep)), 1),
     )
 
 

@@ -24,6 +24,7 @@ from rashomon.simulation.generate.failover_plans import DISTINCT_VALUES, with_fa
 from rashomon.simulation.generate.option_values import is_free, log_uniform, override_options, run_rng
 from rashomon.simulation.generate.targeted_faults import aimable_outages, fault_names
 from rashomon.simulation.generate.triggered_faults import FaultPool
+from rashomon.simulation.updated import updated
 
 SHARE_WITH_FAILOVERS = 0.85
 SHARE_WITH_PLAN = 0.85  # of the runs with failovers
@@ -66,21 +67,20 @@ def add_failovers(
     simulation = run.simulation
     if allowed.network and rng.random() < _SHARE_WITH_JITTER:  # elections overlap only if messages take long enough
         jitter = min(unit * rng.uniform(*_JITTERS), run.clients.timeout_seconds * _MAX_JITTER_PER_TIMEOUT)
-        simulation = simulation.model_copy(update={"jitter_ms": max(simulation.jitter_ms, round(jitter * 1000, 2))})
+        simulation = updated(simulation, jitter_ms=max(simulation.jitter_ms, round(jitter * 1000, 2)))
     clients = {
         "concurrency": min(200, run.replicas * rng.choice(_CLIENTS_PER_NODE)) if run.clients.concurrency > 1 else 1,
         "rate_per_second": round(rng.uniform(*_REQUESTS_PER_ELECTION) / unit, 2),
         # A request to a deposed leader should still be pending when that node rejoins.
         "timeout_seconds": max(run.clients.timeout_seconds, round(unit * rng.choice((0, 0, 4)), 2)),
     }
-    return run.model_copy(
-        update={
-            "duration_seconds": seconds,
-            "nemesis": run.nemesis.model_copy(update={"name": name, "streams": streams}),
-            "workload": override_options(run.workload, _WORKLOAD_OPTIONS, rng),
-            "simulation": simulation,
-            "clients": run.clients.model_copy(update=clients),
-        }
+    return updated(
+        run,
+        duration_seconds=seconds,
+        nemesis=updated(run.nemesis, name=name, streams=streams),
+        workload=override_options(run.workload, _WORKLOAD_OPTIONS, rng),
+        simulation=simulation,
+        clients=updated(run.clients, **clients),
     )
 
 

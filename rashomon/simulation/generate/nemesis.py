@@ -18,6 +18,7 @@ from rashomon.simulation.generate.targeted_faults import (
     is_long_isolation,
 )
 from rashomon.simulation.generate.triggered_faults import FaultPool
+from rashomon.simulation.updated import updated
 
 MAX_SMALL_POOL = 4  # If a campaign has at most this many faults, a run uses half of them on average.
 # If a campaign has more than `MAX_SMALL_POOL` faults, a run uses one of these fractions of them. With many faults at
@@ -79,13 +80,13 @@ def _lasting_skew(pool: FaultPool, context: RunContext, duration: float, rng: ra
         return []
     seconds = max(1.0, round(duration / _SKEWS_PER_RUN, 2))
     variants = (_randomize_fault(fault, context, rng) for fault in rng.choices(faults, k=_SKEWS_PER_RUN))
-    choices = [choice.model_copy(update={"for_seconds": seconds}) for choice in variants if choice is not None]
+    choices = [updated(choice, for_seconds=seconds) for choice in variants if choice is not None]
     return [FaultStream(choices=choices, every_seconds=seconds, first_seconds=0.0)] if choices else []
 
 
 def _begin_later(isolation: FaultStream) -> FaultStream:
     """Delay the isolation of the leader until the clients have found the leader, so that their burst reaches it."""
-    return isolation.model_copy(update={"first_seconds": isolation.first_seconds + _SECONDS_TO_FIND_LEADER})
+    return updated(isolation, first_seconds=isolation.first_seconds + _SECONDS_TO_FIND_LEADER)
 
 
 def _randomize_fault(fault: FaultChoice, context: RunContext, rng: random.Random) -> FaultChoice | None:
@@ -97,8 +98,7 @@ def _randomize_fault(fault: FaultChoice, context: RunContext, rng: random.Random
         ).options
         if fault_problem(fault.fault, options, context) is None:
             weight = rng.choice((1.0, 1.0, 4.0))
-            changes = {"options": options, "for_seconds": for_seconds, "weight": weight}
-            return fault.model_copy(update=changes)
+            return updated(fault, options=options, for_seconds=for_seconds, weight=weight)
     return None
 
 

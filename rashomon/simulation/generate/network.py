@@ -21,6 +21,7 @@ from rashomon.simulation.generate.option_values import (
     log_uniform,
     run_rng,
 )
+from rashomon.simulation.updated import updated
 
 # The fraction of runs in which only faults lose or delay messages, so that their effect is visible.
 _RELIABLE_NETWORK_SHARE = 0.33
@@ -107,7 +108,7 @@ def randomize_network(case: RunSpec, system: Named, has_two_leaders: bool, is_ai
         chosen["last_requests"] = True  # this test resends a request that gets no response
     if "old_copies" in chosen and run_rng(seed, "same number").random() < _OLD_ANSWERS_SHARE:
         chosen["old_answers"] = True
-    return simulation.model_copy(update=chosen)
+    return updated(simulation, **chosen)
 
 
 def rare_delays(seed: int) -> FieldValues:

@@ -20,6 +20,7 @@ from rashomon.faults.schedule import subseed
 from rashomon.harness.spec.run import Named
 from rashomon.node.protocol import ProtocolOptions
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
+from rashomon.simulation.updated import updated
 
 OptionValues = Mapping[str, Sequence[Any]]
 
@@ -42,6 +43,11 @@ def free_options(model: type[ProtocolOptions]) -> OptionValues:
             free = {name: model.model_fields[name] for name in base.model_fields if name not in excluded}
             return {name: values for name, field in free.items() if (values := _possible_values(field))}
     return {}
+
+
+def default_options(protocol: str) -> FieldValues:
+    options: ProtocolOptions = PROTOCOLS[protocol].Options()
+    return options.model_dump(mode="json")
 
 
 def describe_unrandomized_options(protocol: str) -> str | None:
@@ -98,7 +104,7 @@ def is_free(named: Named, option: str, model: type[BaseModel]) -> bool:
 def override_options(named: Named, values: OptionValues, rng: random.Random) -> Named:
     """Like `randomize_options`, but also replace earlier random values. Only the campaign's own values are kept."""
     chosen = {name: rng.choice(values[name]) for name in values if name in named.options and name not in named.stated}
-    return named.model_copy(update={"options": named.options | chosen})
+    return updated(named, options=named.options | chosen)
 
 
 def randomize_options(named: Named, model: type[BaseModel], values: OptionValues, rng: random.Random) -> Named:
@@ -111,4 +117,4 @@ def randomize_options(named: Named, model: type[BaseModel], values: OptionValues
         value = rng.choice(choices)
         if is_free(named, option, model):
             options[option] = value
-    return named.model_copy(update={"options": options})
+    return updated(named, options=options)

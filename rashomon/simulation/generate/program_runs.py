@@ -25,6 +25,7 @@ from rashomon.simulation.generate.settings import (
 )
 from rashomon.simulation.generate.targeted_faults import FaultSpace, free_if_random
 from rashomon.simulation.generate.triggered_faults import RUN_PER_UNKNOWN_TIMER, aims_at_rare_events
+from rashomon.simulation.updated import updated
 
 _MAX_SECONDS = 20.0
 _TIME_SCALES = (1.0, 1.0, 2.0, 5.0)
@@ -50,29 +51,29 @@ def generate_program_run(case: RunSpec, seed: int) -> RunSpec:
     longest = min(case.duration_seconds, _MAX_SECONDS)
     duration = round(log_uniform(run_rng(seed, "duration"), MIN_SECONDS, longest), 1) or longest
     options = {name: run_rng(seed, "option", name).choice(values) for name, values in allowed.options.items()}
-    space = _fault_space(case.model_copy(update={"replicas": replicas}), allowed, duration, seed)
-    run = case.model_copy(
-        update={
-            "seed": seed,
-            "replicas": replicas,
-            "names": case.model_copy(update={"replicas": replicas}).replica_names,
-            "system": case.system.model_copy(update={"options": {**case.system.options, **options}}),
-            "workload": randomize_workload(case, False, seed),
-            "nemesis": generate_nemesis(space, allowed, duration, False, seed),
-            "clients": _randomize_clients(case, replicas, seed),
-            "duration_seconds": duration,
-            "simulation": _randomize_network(case, seed),
-            # Where no read may be stale, waiting a minute for a missing write would not change the verdict.
-            "patient_final_reads": case.patient_final_reads and (workload.is_eventual or workload.has_transactions()),
-            "explore": None,
-            "require": RequireSpec(),
-        }
+    resized = updated(case, replicas=replicas)
+    space = _fault_space(resized, allowed, duration, seed)
+    run = updated(
+        case,
+        seed=seed,
+        replicas=replicas,
+        names=resized.replica_names,
+        system=updated(case.system, options={**case.system.options, **options}),
+        workload=randomize_workload(case, False, seed),
+        nemesis=generate_nemesis(space, allowed, duration, False, seed),
+        clients=_randomize_clients(case, replicas, seed),
+        duration_seconds=duration,
+        simulation=_randomize_network(case, seed),
+        # Where no read may be stale, waiting a minute for a missing write would not change the verdict.
+        patient_final_reads=case.patient_final_reads and (workload.is_eventual or workload.has_transactions()),
+        explore=None,
+        require=RequireSpec(),
     )
     if replicas >= MIN_REPLICAS:
         run = add_failovers(run, space.pool, allowed, _fault_context(run), case.duration_seconds)
     may_delay = allowed.network and any("late_ms" in FAULTS[fault.fault].Options.model_fields for fault in space.pool)
     if may_delay and aims_at_rare_events(run.nemesis.streams):
-        return run.model_copy(update={"simulation": run.simulation.model_copy(update=rare_delays(seed))})
+        return updated(run, simulation=updated(run.simulation, **rare_delays(seed)))
     return run
 
 
@@ -99,7 +100,7 @@ def _randomize_clients(case: RunSpec, replicas: int, seed: int) -> ClientsSpec:
     high = max(high, min(case.clients.rate_per_second, _MAX_RATE_PER_SECOND))
     concurrency = replicas * rng.choice(_CLIENTS_PER_NODE) if case.clients.concurrency > 1 else 1
     rate = max(log_uniform(rng, low, high) for _ in range(2))
-    return case.clients.model_copy(update={"concurrency": min(concurrency, 200), "rate_per_second": round(rate, 1)})
+    return updated(case.clients, concurrency=min(concurrency, 200), rate_per_second=round(rate, 1))
 
 
 def _randomize_network(case: RunSpec, seed: int) -> SimulationSpec:
@@ -108,9 +109,9 @@ def _randomize_network(case: RunSpec, seed: int) -> SimulationSpec:
     own = case.simulation
     if not (case.explore or ExploreSpec()).network or rng.random() < _SHARE_WITH_OWN_LATENCY:
         return own
-    changes = {
-        "delay_ms": max(own.delay_ms, round(log_uniform(rng, *_DELAYS_MS), 2)),
-        "jitter_ms": max(own.jitter_ms, round(log_uniform(rng, *_JITTERS_MS), 2)),
-        "overtaking": max(own.overtaking, rng.choice((0.0, 1.0))),
-    }
-    return own.model_copy(update=changes)
+    return updated(
+        own,
+        delay_ms=max(own.delay_ms, round(log_uniform(rng, *_DELAYS_MS), 2)),
+        jitter_ms=max(own.jitter_ms, round(log_uniform(rng, *_JITTERS_MS), 2)),
+        overtaking=max(own.overtaking, rng.choice((0.0, 1.0))),
+    )

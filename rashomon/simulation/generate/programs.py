@@ -19,6 +19,7 @@ from rashomon.simulation.runs.real_time_checks import rule_out_crash, rule_out_f
 from rashomon.simulation.simulator.event_loop import SECOND
 from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.simulation.simulator.run import SimulationResult, simulate
+from rashomon.simulation.updated import updated
 
 _TRIAL_SECONDS = 8.0  # long enough for an election with generous timeouts
 _TRIAL_RATE_PER_SECOND = 10.0
@@ -68,7 +69,7 @@ def learn_from_trial(case: RunSpec) -> RunSpec:
         "election_seconds": max(_MIN_ELECTION_SECONDS, round(result.first_success_ns / SECOND, 1)),
     }
     unstated = {key: value for key, value in learned.items() if key not in allowed.model_fields_set}
-    return case.model_copy(update={"explore": allowed.model_copy(update=unstated)})
+    return updated(case, explore=updated(allowed, **unstated))
 
 
 def _leader_events(trial: RunSpec, result: SimulationResult, types: Sequence[str]) -> list[str]:
@@ -109,14 +110,13 @@ def _trial_run(case: RunSpec) -> RunSpec:
         if replicas > 1 and (isolation := fault_traits(name).isolation) is not None
     ]
     streams = [FaultStream(choices=cuts, at_seconds=[seconds * _CALM_SHARE])] if cuts else []
-    return case.model_copy(
-        update={
-            "seed": 0,
-            "replicas": replicas,
-            "duration_seconds": seconds,
-            "nemesis": NemesisSpec(name="trial", streams=streams),
-            "clients": case.clients.model_copy(update={"rate_per_second": _TRIAL_RATE_PER_SECOND}),
-        }
+    return updated(
+        case,
+        seed=0,
+        replicas=replicas,
+        duration_seconds=seconds,
+        nemesis=NemesisSpec(name="trial", streams=streams),
+        clients=updated(case.clients, rate_per_second=_TRIAL_RATE_PER_SECOND),
     )
 
 

@@ -15,10 +15,18 @@ from rashomon.harness.spec.run import ClientsSpec, ExploreSpec, Named, RunSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.simulation.generate.nemesis import generate_nemesis
 from rashomon.simulation.generate.network import estimate_operation_seconds, farthest_delay_ms, randomize_network
-from rashomon.simulation.generate.option_values import FieldValues, free_options, is_free, log_uniform, run_rng
+from rashomon.simulation.generate.option_values import (
+    FieldValues,
+    default_options,
+    free_options,
+    is_free,
+    log_uniform,
+    run_rng,
+)
 from rashomon.simulation.generate.settings import CLUSTER_SIZES, MIN_SECONDS, choose_replicas, randomize_workload
 from rashomon.simulation.generate.targeted_faults import FaultSpace, is_aimed, is_long_isolation
 from rashomon.simulation.generate.triggered_faults import RUN_PER_UNKNOWN_TIMER, possible_triggers
+from rashomon.simulation.updated import updated
 
 _MIN_AIMED_SECONDS = 12.0
 _AIMED_SIZES = (3, 3, 3, 3, 4, 5, 5)
@@ -48,7 +56,7 @@ def generate_protocol_run(case: RunSpec, seed: int) -> RunSpec:
     duration = log_uniform(run_rng(seed, "duration"), shortest, case.duration_seconds)
     duration = round(duration, 1) or case.duration_seconds
     has_bursts = allowed.bursts and case.clients.concurrency > 1 and run_rng(seed, "bursts").random() < _BURSTS_SHARE
-    space = _fault_space(case.model_copy(update={"replicas": replicas}), _timers(system, duration))
+    space = _fault_space(updated(case, replicas=replicas), _timers(system, duration))
     nemesis = generate_nemesis(space, allowed, duration, has_bursts, seed)
     has_two_leaders = any(is_long_isolation(stream) for stream in nemesis.streams)
     prefers_pinning = has_two_leaders or (aimed and run_rng(seed, "pinning").random() < 0.5)
@@ -67,27 +75,26 @@ def generate_protocol_run(case: RunSpec, seed: int) -> RunSpec:
         system, _ = _randomize_protocol(case, allowed, seed, min_factor=1.0)
     min_timeout = min(estimate_operation_seconds(simulation), case.clients.timeout_seconds)
     if clients.timeout_seconds < min_timeout:
-        clients = clients.model_copy(update={"timeout_seconds": min_timeout})
-    return case.model_copy(
-        update={
-            "seed": seed,
-            "cluster": "simulated",
-            "replicas": replicas,
-            "system": system,
-            "workload": randomize_workload(case, bool(clients.bursts_at), seed),
-            "nemesis": nemesis,
-            "clients": clients,
-            "duration_seconds": duration,
-            "simulation": simulation,
-            "explore": None,
-            "require": RequireSpec(),
-        }
+        clients = updated(clients, timeout_seconds=min_timeout)
+    return updated(
+        case,
+        seed=seed,
+        cluster="simulated",
+        replicas=replicas,
+        system=system,
+        workload=randomize_workload(case, bool(clients.bursts_at), seed),
+        nemesis=nemesis,
+        clients=clients,
+        duration_seconds=duration,
+        simulation=simulation,
+        explore=None,
+        require=RequireSpec(),
     )
 
 
 def _timers(system: Named, duration: float) -> list[float]:
     """Return the protocol's longer timeouts that fit into the run, and two guesses for timers that are not options."""
-    options = PROTOCOLS[system.name].Options().model_dump(mode="json") | system.options
+    options = default_options(system.name) | system.options
     seconds = {value for name, value in options.items() if name.endswith("_seconds") and isinstance(value, int | float)}
     longer = [value for value in sorted(seconds)[len(seconds) // 2 :] if _MIN_TIMER_SECONDS < value < duration]
     return [*longer, _USUAL_TIMER_SECONDS, duration / RUN_PER_UNKNOWN_TIMER]
@@ -137,12 +144,12 @@ def _randomize_protocol(
     dropping values or None.
     """
     model = PROTOCOLS[case.system.name].Options
-    defaults = model().model_dump(mode="json")
+
     options = dict(case.system.options)
     chosen: FieldValues = {}
     factor = max(_choose_timeout_factor(allowed, seed), min_factor)
     listed, possible = protocol_traits(case.system.name).explored_values, free_options(model)
-    for name, default in defaults.items():
+    for name, default in default_options(case.system.name).items():
         if not is_free(case.system, name, model):
             continue
         if name in listed:
@@ -163,7 +170,7 @@ def _randomize_protocol(
             problem = problem or error.errors()[0]["msg"].removeprefix("Value error, ")
         else:
             break
-    return case.system.model_copy(update={"options": {**options, **kept}}), problem
+    return updated(case.system, options={**options, **kept}), problem
 
 
 def _randomize_clients(clients: ClientsSpec, replicas: int, prefers_pinning: bool, rng: random.Random) -> ClientsSpec:
@@ -186,14 +193,13 @@ def _randomize_clients(clients: ClientsSpec, replicas: int, prefers_pinning: boo
         concurrency = max(concurrency, min(replicas, clients.concurrency))
     timeout = round(log_uniform(rng, min(0.3, clients.timeout_seconds), clients.timeout_seconds), 2)
     attempts = rng.choice(_ATTEMPTS["leader" if mode == "leader" else "pinned"])
-    return clients.model_copy(
-        update={
-            "concurrency": concurrency,
-            "rate_per_second": rate,
-            "mode": mode,
-            "timeout_seconds": timeout or clients.timeout_seconds,
-            "attempts": clients.attempts if "attempts" in clients.model_fields_set else attempts,
-        }
+    return updated(
+        clients,
+        concurrency=concurrency,
+        rate_per_second=rate,
+        mode=mode,
+        timeout_seconds=timeout or clients.timeout_seconds,
+        attempts=clients.attempts if "attempts" in clients.model_fields_set else attempts,
     )
 
 
@@ -209,7 +215,7 @@ def _keep_busy(limits: ClientsSpec, clients: ClientsSpec, rng: random.Random) ->
     }
     if "spread" not in limits.model_fields_set:
         changes["spread"] = rng.choice(_SPREADS)
-    return clients.model_copy(update=changes)
+    return updated(clients, **changes)
 
 
 def _add_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[float], rng: random.Random) -> ClientsSpec:
@@ -229,4 +235,4 @@ def _add_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[floa
         changes["mode"] = "leader"
     if "attempts" not in limits.model_fields_set:
         changes["attempts"] = 1
-    return clients.model_copy(update=changes)
+    return updated(clients, **changes)

@@ -23,6 +23,7 @@ from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import counted
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.simulation.generate.option_values import run_rng
+from rashomon.simulation.updated import updated
 
 # At this rate, evenly spread operations would never overlap, and replication would be complete before each read.
 _FEW_CLIENTS = {"concurrency": 10, "rate_per_second": 20, "spread": 0.05}
@@ -105,8 +106,8 @@ def generate_server_run(case: ExploredServers, seed: int) -> RunSpec:
         workload.is_eventual or workload.has_transactions() or workload.eventual_checker in run.checks.checkers
     )
     is_patient = run.patient_final_reads and bool(run.require or may_be_stale)
-    changes = {"campaign": case.campaign, "patient_final_reads": is_patient}
-    return run.model_copy(update={**changes, **Expectation.from_spec(case).as_spec_fields()})
+    expectation = Expectation.from_spec(case).as_spec_fields()
+    return updated(run, campaign=case.campaign, patient_final_reads=is_patient, **expectation)
 
 
 def describe_server_search(case: ExploredServers) -> str:

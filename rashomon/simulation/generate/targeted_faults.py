@@ -33,6 +33,7 @@ from rashomon.simulation.generate.triggered_faults import (
     message_events,
     requested_streams,
 )
+from rashomon.simulation.updated import updated
 
 # The fraction of runs that get each kind of targeted fault.
 SHARE_WITH_TRIGGERED_FAULTS = 0.6
@@ -112,14 +113,12 @@ def free_if_random(fault: FaultChoice) -> FaultChoice:
     if any(fault.options.get(name) != value for name, value in placement.items()):
         return fault
     options = {name: value for name, value in fault.options.items() if name not in placement}
-    return fault.model_copy(update={"options": options, "stated": [name for name in fault.stated if name in options]})
+    return updated(fault, options=options, stated=[name for name in fault.stated if name in options])
 
 
 def _lengthen(stream: FaultStream, factor: float) -> FaultStream:
-    choices = [
-        choice.model_copy(update={"for_seconds": round(choice.for_seconds * factor, 4)}) for choice in stream.choices
-    ]
-    return stream.model_copy(update={"choices": choices})
+    choices = [updated(choice, for_seconds=round(choice.for_seconds * factor, 4)) for choice in stream.choices]
+    return updated(stream, choices=choices)
 
 
 def _generate_triggered_faults(space: FaultSpace, allowed: ExploreSpec, seed: int) -> list[FaultStream]:
@@ -233,7 +232,7 @@ def _has_free_target(fault: FaultChoice) -> bool:
 def without_fault(stream: FaultStream, *faults: str) -> FaultStream | None:
     """Return the stream without the named faults, or None if no fault remains in it."""
     choices = [choice for choice in stream.choices if choice.fault not in faults]
-    return stream.model_copy(update={"choices": choices}) if choices else None
+    return updated(stream, choices=choices) if choices else None
 
 
 def fault_names(streams: Sequence[FaultStream]) -> list[str]:

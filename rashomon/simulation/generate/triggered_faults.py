@@ -21,6 +21,7 @@ from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_traits
 from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger, TriggerEvent
 from rashomon.node.protocols import protocol_traits
 from rashomon.simulation.generate.option_values import log_uniform, randomize_options
+from rashomon.simulation.updated import updated
 
 RUN_PER_UNKNOWN_TIMER = 5
 """A timer that the system does not declare is assumed to fit into a run this many times."""
@@ -135,11 +136,10 @@ def _outlasting(
 ) -> list[FaultChoice]:
     """Return variants of a fault that outlast each timer. Long variants get less weight, because they use up the run."""
     return [
-        _aimed(fault, rng, target).model_copy(
-            update={
-                "for_seconds": round(timer * log_uniform(rng, *_TIMER_FACTORS), 4),
-                "weight": max(round((min(timers) / timer) ** 1.3, 3), 0.001),
-            }
+        updated(
+            _aimed(fault, rng, target),
+            for_seconds=round(timer * log_uniform(rng, *_TIMER_FACTORS), 4),
+            weight=max(round((min(timers) / timer) ** 1.3, 3), 0.001),
         )
         for timer in timers
         for _ in range(_CHOICES_PER_TIMER)
@@ -187,4 +187,4 @@ def _aimed(fault: FaultChoice, rng: random.Random, target: str = "one") -> Fault
 def _shorten(fault: FaultChoice, rng: random.Random) -> FaultChoice:
     limits = fault_traits(fault.fault).trigger_seconds
     assert limits is not None
-    return fault.model_copy(update={"for_seconds": round(log_uniform(rng, *limits), 4)})
+    return updated(fault, for_seconds=round(log_uniform(rng, *limits), 4))

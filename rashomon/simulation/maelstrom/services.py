@@ -14,6 +14,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Hashable
+from itertools import count
 from random import Random
 from typing import Any, Final, NamedTuple
 
@@ -50,13 +51,12 @@ class TimestampOracle(Service):
     """Returns increasing timestamps, starting at 0."""
 
     def __init__(self) -> None:
-        self._next = 0
+        self._timestamps = count()
 
     def handle(self, sender: str, body: Body) -> Body:
         if body.get("type") != "ts":
             return _not_supported(body, "`ts`")
-        self._next += 1
-        return {"type": "ts_ok", "ts": self._next - 1}
+        return {"type": "ts_ok", "ts": next(self._timestamps)}
 
 
 class _KeyValueService(Service):
@@ -86,15 +86,15 @@ class LinearizableStore(_KeyValueService):
         return response
 
 
-class SequentialStore(_KeyValueService):
+class SequentialStore(LinearizableStore):
     """Executes a request on a recent state if it changes nothing there, and otherwise on the newest state.
 
     The recent state is chosen at random, but is never older than the state of the sender's previous request.
     """
 
     def __init__(self, rng: Random) -> None:
+        super().__init__()
         self._rng = rng
-        self._values: dict[Hashable, Any] = {}
         self._version = 0
         self._undo_log: deque[tuple[Hashable, Any]] = deque(maxlen=_KEPT_STATES - 1)
         """The key and its previous value for each of the latest versions, oldest first."""
@@ -106,18 +106,15 @@ class SequentialStore(_KeyValueService):
         value = self._value_at(key, version)
         response, written = _apply(request, value)
         if written is not _MISSING and (value is _MISSING or canonical(written) != canonical(value)):
-            response, version = self._execute_on_newest(key, request), self._version
+            response = self._execute_on_newest(sender, key, request)
+            version = self._version
         self._versions_by_sender[sender] = version
         return response
 
-    def _execute_on_newest(self, key: Hashable, request: Body) -> Body:
-        value = self._values.get(key, _MISSING)
-        response, written = _apply(request, value)
-        if written is not _MISSING:
-            self._values[key] = written
-        self._undo_log.append((key, value))
+    def _execute_on_newest(self, sender: str, key: Hashable, request: Body) -> Body:
+        self._undo_log.append((key, self._values.get(key, _MISSING)))
         self._version += 1
-        return response
+        return super()._execute(sender, key, request)
 
     def _value_at(self, key: Hashable, version: int) -> Any:
         for age in range(self._version - version, 0, -1):

@@ -18,6 +18,7 @@ from rashomon.node.registry import unknown_name
 from rashomon.simulation.maelstrom.clients import CLIENTS
 from rashomon.simulation.maelstrom.program import program_problem
 from rashomon.simulation.maelstrom.topology import TOPOLOGIES
+from rashomon.simulation.updated import updated
 
 _RATE_PER_SECOND = 100.0
 _NO_LOCAL_CLUSTER = "a program that speaks Maelstrom's protocol runs only on a simulated cluster: use a campaign"
@@ -125,12 +126,12 @@ class Maelstrom(System):
         }
         unstated = {key: value for key, value in defaults.items() if key not in case.clients.model_fields_set}
         options = {**CLIENTS[case.workload.name].workload_options, **case.workload.options}
-        changes = {
-            "workload": case.workload.model_copy(update={"options": options}),
-            "clients": case.clients.model_copy(update=unstated),
-            "names": case.names or tuple(f"n{number}" for number in range(case.replicas)),
-        }
-        return case.model_copy(update=changes)
+        return updated(
+            case,
+            workload=updated(case.workload, options=options),
+            clients=updated(case.clients, **unstated),
+            names=case.names or tuple(f"n{number}" for number in range(case.replicas)),
+        )
 
     def problem_of_case(self, case: RunSpec) -> str | None:
         program = case.system.options.get("bin")

@@ -24,6 +24,7 @@ from rashomon.harness.spec.run import RunSpec, ScenarioSpec, ScenarioStep
 from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.yaml_document import explain
 from rashomon.simulation.simulator.run import simulate
+from rashomon.simulation.updated import updated
 
 _SAMPLE_SECONDS = 0.005
 _MAX_STEP_SECONDS = 10.0
@@ -38,14 +39,14 @@ def adapt_to_cluster(spec: RunSpec, cluster: Any) -> RunSpec:
         raise BadInput(f"{spec.system.name} cannot run on a {cluster} cluster: remove --cluster")
     if spec.scenario is not None and spec.cluster_kind.has_virtual_time and not CLUSTER_KINDS[cluster].has_virtual_time:
         spec = _with_order(spec)
-    adapted = spec.model_copy(update={"cluster": source_of(spec.system.name).cluster_name(cluster)})
+    adapted = updated(spec, cluster=source_of(spec.system.name).cluster_name(cluster))
     return _for_virtual_time(adapted) if adapted.cluster_kind.runs_servers and cluster != spec.cluster else adapted
 
 
 def _for_virtual_time(spec: RunSpec) -> RunSpec:
     """Limit the rate of a real run of servers. Raises `BadInput` if virtual time lacks something that the run needs."""
-    clients = spec.clients.model_copy(update={"rate_per_second": spec.clients.rate_per_second or SIMULATED_SERVER_RATE})
-    spec = spec.model_copy(update={"clients": clients})
+    clients = updated(spec.clients, rate_per_second=spec.clients.rate_per_second or SIMULATED_SERVER_RATE)
+    spec = updated(spec, clients=clients)
     try:
         check_case(spec)
     except ValidationError as error:
@@ -64,9 +65,9 @@ def _with_order(spec: RunSpec) -> RunSpec:
         *_operation_steps(spec.scenario, result.events),
     ]
     steps = sorted((step for step in steps if step.at_seconds < end), key=lambda step: step.at_seconds)
-    scenario = spec.scenario.model_copy(update={"order": steps})
+    scenario = updated(spec.scenario, order=steps)
     # The run ends after its last step, so the duration is only an upper limit.
-    return spec.model_copy(update={"scenario": scenario, "duration_seconds": end + _MAX_STEP_SECONDS * len(steps)})
+    return updated(spec, scenario=scenario, duration_seconds=end + _MAX_STEP_SECONDS * len(steps))
 
 
 def _election_steps(samples: Sequence[Mapping[str, Any]], leader_role: str | None) -> Iterator[ScenarioStep]:

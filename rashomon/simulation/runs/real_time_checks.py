@@ -24,6 +24,7 @@ from rashomon.node.registry import declared_traits
 from rashomon.simulation.simulator.event_loop import SECOND
 from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime, needs_virtual_time, with_clock
 from rashomon.simulation.simulator.run import SimulationResult, simulate
+from rashomon.simulation.updated import updated
 
 _OTHER_SEEDS = 3
 _REAL_TIME_TRIES = 2
@@ -67,7 +68,7 @@ def rule_out_crash(spec: RunSpec, simulated: SimulationResult, interrupt: thread
     if not _has_crash(simulated) or spec.scenario is not None or needs_virtual_time(spec):
         return
     until_ns = round((2 * simulated.virtual_seconds + _CRASH_MARGIN_SECONDS) * SECOND)
-    others = (spec.model_copy(update={"seed": spec.seed + 1 + number}) for number in range(_OTHER_SEEDS))
+    others = (updated(spec, seed=spec.seed + 1 + number) for number in range(_OTHER_SEEDS))
     if not all(_has_crash(_try_run(other, until_ns, interrupt)) for other in others):
         return
     real_runs = (_try_run(with_clock(spec, "real"), until_ns, interrupt) for _ in range(_REAL_TIME_TRIES))
@@ -79,9 +80,7 @@ def rule_out_delays(spec: RunSpec, simulated: SimulationResult, interrupt: threa
     """Check a run in which a node may have been delayed for busy waiting: no finding may depend on the node's speed."""
     if simulated.added_delay_ns <= _HARMLESS_DELAY_NS:
         return
-    cancelled = (interrupt or threading.Event()).is_set
-    limits = Limits(spec.checks.time_limit_seconds, spec.checks.memory_limit_mb, jobs=1, cancelled=cancelled)
-    for result in run_checkers(make_checkers(spec), simulated.events, check_options(spec, limits)):
+    for result in run_checkers(make_checkers(spec), simulated.events, serial_check_options(spec, interrupt)):
         for finding in result.findings:
             is_limit = declared_traits(CHECKERS.trusted(finding.checker), CheckerTraits).measures_performance
             if is_limit or finding.anomaly in (CRASHED, NO_PROGRESS) or WORKLOADS[spec.workload.name].is_eventual:
@@ -89,6 +88,13 @@ def rule_out_delays(spec: RunSpec, simulated: SimulationResult, interrupt: threa
                     f"virtual time delayed a node that polled without sleeping by {simulated.added_delay_ns / SECOND:.1f} s, "
                     f"which may have caused a finding ({finding.anomaly})"
                 )
+
+
+def serial_check_options(spec: RunSpec, interrupt: threading.Event | None) -> CheckOptions:
+    """The options for checking a run in this process, within the run's own limits."""
+    cancelled = (interrupt or threading.Event()).is_set
+    limits = Limits(spec.checks.time_limit_seconds, spec.checks.memory_limit_mb, jobs=1, cancelled=cancelled)
+    return check_options(spec, limits)
 
 
 def confirm_in_real_time(
@@ -137,7 +143,7 @@ def _failures_in_real_time(spec: RunSpec, interrupt: threading.Event) -> set[str
     from rashomon.harness.runs.run import NoProgress
     from rashomon.simulation.runs.ordering_from_simulation import adapt_to_cluster
 
-    real = adapt_to_cluster(spec, "local").model_copy(update={"until_violation": False})
+    real = updated(adapt_to_cluster(spec, "local"), until_violation=False)
     check_requirements([real])
     with tempfile.TemporaryDirectory(prefix="rashomon-") as directory:
         record = RunRecord(real, Path(directory), datetime.now(UTC))

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator
-from pathlib import Path
+from collections.abc import Callable
 
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.report.trace_file import MAX_TRACED_OPERATIONS
 from rashomon.harness.run_result import SurvivingWrite
 from rashomon.harness.runs.results import RunRecord
-from rashomon.harness.runs.simulated_steps import TOOK, Label, Simulate, SimulatedSteps
+from rashomon.harness.runs.simulated_steps import TOOK, Simulate, SimulatedSteps
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.runs.compare_simulated import compare_simulated
 from rashomon.simulation.runs.surviving_write import find_surviving_write
@@ -71,6 +70,4 @@ class SimulatedRun(SimulatedSteps):
             kept = find_surviving_write(self.spec, list(record.saved_history()), trace)
             record.kept = SurvivingWrite(list(kept.kept_by), kept.sentence) if kept else None
 
-    @staticmethod
-    def compare(first: Path, second: Path) -> Iterator[tuple[Label, str]]:
-        return compare_simulated(first, second)
+    compare = staticmethod(compare_simulated)

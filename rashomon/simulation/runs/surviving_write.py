@@ -28,6 +28,7 @@ from rashomon.harness.report.text import value_text
 from rashomon.harness.report.trace_file import stored_before_reply
 from rashomon.harness.spec.run import RunSpec, ScenarioFault
 from rashomon.simulation.simulator.run import simulate
+from rashomon.simulation.updated import updated
 
 _MAX_REPLICAS = 7
 """Surviving writes are not explained for larger clusters, because each replica costs one more simulated run."""
@@ -107,8 +108,8 @@ def without_disks(spec: RunSpec, fault: RecordedInjection, replicas: Collection[
         )
         for replica in replicas
     ]
-    scenario = spec.scenario.model_copy(update={"faults": [*spec.scenario.faults, *wipes]})
-    return spec.model_copy(update={"scenario": scenario})
+    scenario = updated(spec.scenario, faults=[*spec.scenario.faults, *wipes])
+    return updated(spec, scenario=scenario)
 
 
 def _find_write_at_risk(events: Sequence[Event]) -> tuple[HistoryOperation, RecordedInjection] | None:

@@ -16,6 +16,7 @@ from rashomon.simulation.shrink.shrink import shrink
 from rashomon.simulation.shrink.size import RunSize
 from rashomon.simulation.shrink.to_scenario import as_scenario
 from rashomon.simulation.simulator.run import simulate
+from rashomon.simulation.updated import updated
 
 MAX_OTHER_RUNS = 30  # how many of the following seeds are tried if the run itself cannot be shrunk
 
@@ -74,7 +75,7 @@ def _runs_to_shrink(case: RunSpec, spec: RunSpec, kind: FindingKind) -> Iterator
 
 
 def _finding_without_bug(spec: RunSpec) -> str | None:
-    correct = spec.model_copy(update={"system": spec.system.model_copy(update={"bugs": []})})
+    correct = updated(spec, system=updated(spec.system, bugs=[]))
     try:
         findings, _ = check_run(correct, simulate(correct, statuses=False))
     except RunFailed as error:
@@ -102,7 +103,7 @@ def find_needed_faults(spec: RunSpec, kind: FindingKind) -> tuple[str, ...]:
 
 
 def _change_if_finding_stays(spec: RunSpec, kind: FindingKind, **changes: Any) -> RunSpec:
-    changed = spec.model_copy(update={"scenario": _scenario(spec).model_copy(update=changes)})
+    changed = updated(spec, scenario=updated(_scenario(spec), **changes))
     return changed if has_finding(changed, kind) else spec
 
 
@@ -113,13 +114,13 @@ def _find_needed_scheduled_faults(spec: RunSpec, kind: FindingKind) -> tuple[str
     if the finding needs the liveness check, unless the finding is itself a lack of progress.
     """
     killed: tuple[str, ...] = ("kill",)  # the liveness check kills replicas too
-    without_check = spec.model_copy(update={"simulation": spec.simulation.model_copy(update={"liveness_seconds": 0.0})})
+    without_check = updated(spec, simulation=updated(spec.simulation, liveness_seconds=0.0))
     if kind.is_stall or has_finding(without_check, kind):
         spec, killed = (spec if kind.is_stall else without_check), ()
     streams = spec.nemesis.streams
     for name in fault_names(streams):
         rest = [fewer for stream in streams if (fewer := without_fault(stream, name)) is not None]
-        if has_finding(spec.model_copy(update={"nemesis": spec.nemesis.model_copy(update={"streams": rest})}), kind):
+        if has_finding(updated(spec, nemesis=updated(spec.nemesis, streams=rest)), kind):
             streams = rest
     return tuple(dict.fromkeys((*killed, *fault_names(streams))))
 

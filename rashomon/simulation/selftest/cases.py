@@ -21,6 +21,8 @@ from rashomon.harness.yaml_document import to_list
 from rashomon.node.bugs import Bug, bugs_of
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.node.registry import UnknownName, unknown_name
+from rashomon.simulation.generate.option_values import default_options
+from rashomon.simulation.updated import updated
 
 TOLERANCE = Path(__file__).with_name("tolerance.yaml")
 """The path of the campaign that lists which faults each protocol promises to tolerate, and which faults break it."""
@@ -67,9 +69,9 @@ class Case:
     @property
     def protocol_with_options(self) -> str:
         """The protocol's name with its non-default options but without the seeded bug, such as `quorum(read_quorum=1)`."""
-        defaults = PROTOCOLS[self.protocol].Options().model_dump(mode="json")
+        defaults = default_options(self.protocol)
         options = {name: value for name, value in self.spec.system.options.items() if defaults.get(name) != value}
-        return str(self.spec.system.model_copy(update={"options": options, "bugs": []}))
+        return str(updated(self.spec.system, options=options, bugs=[]))
 
     @property
     def expects_finding(self) -> bool:
@@ -169,7 +171,7 @@ def _all_cases() -> Iterator[Case]:
 def _add_bug(spec: RunSpec, name: str, bug: type[Bug]) -> Case:
     """Return a self-test case that enables a seeded bug in the case of a correct protocol."""
     options = {**spec.system.options, **bug.needs_options, **bug.shows_with}
-    protocol = spec.system.model_copy(update={"bugs": [name], "options": options})
+    protocol = updated(spec.system, bugs=[name], options=options)
     is_harmless = bug.harmless or name in protocol_traits(spec.system.name).harmless_bugs
     changes: dict[str, object] = {
         "system": protocol,
@@ -178,9 +180,9 @@ def _add_bug(spec: RunSpec, name: str, bug: type[Bug]) -> Case:
     }
     if any(option.endswith("_seconds") for option in bug.shows_with):
         # With one timeout far from the others, even a correct protocol may not make progress.
-        changes["explore"] = (spec.explore or ExploreSpec()).model_copy(update={"timeouts": False})
-        changes["simulation"] = spec.simulation.model_copy(update={"liveness_seconds": 0.0})
-    return Case(spec.system.name, "harmless" if is_harmless else "bug", name, spec.model_copy(update=changes))
+        changes["explore"] = updated(spec.explore or ExploreSpec(), timeouts=False)
+        changes["simulation"] = updated(spec.simulation, liveness_seconds=0.0)
+    return Case(spec.system.name, "harmless" if is_harmless else "bug", name, updated(spec, **changes))
 
 
 def focus_faults(spec: RunSpec, seed: int) -> RunSpec:
@@ -205,8 +207,8 @@ def _only_relevant_faults(spec: RunSpec) -> RunSpec:
     faults = [fault for fault in spec.nemesis.choices if fault.fault in names]
     if not faults:
         return spec
-    stream = spec.nemesis.streams[0].model_copy(update={"choices": faults})
-    return spec.model_copy(update={"nemesis": NemesisSpec(name=spec.nemesis.name, streams=[stream])})
+    stream = updated(spec.nemesis.streams[0], choices=faults)
+    return updated(spec, nemesis=NemesisSpec(name=spec.nemesis.name, streams=[stream]))
 
 
 def _only_relevant_triggers(spec: RunSpec) -> RunSpec:
@@ -219,7 +221,7 @@ def _only_relevant_triggers(spec: RunSpec) -> RunSpec:
         return spec
     explore = spec.explore or ExploreSpec()
     replicas = explore.replicas or [*FEW_REPLICAS, spec.replicas]
-    return spec.model_copy(update={"explore": explore.model_copy(update={"triggers": triggers, "replicas": replicas})})
+    return updated(spec, explore=updated(explore, triggers=triggers, replicas=replicas))
 
 
 def _count_faults(names: Collection[str], spec: RunSpec) -> int:
@@ -235,4 +237,4 @@ def _parse_tolerance() -> Any:
 @functools.cache
 def _load_tolerance() -> tuple[RunSpec, ...]:
     specs = load_campaign(TOLERANCE, Overrides(cluster="simulated"))
-    return tuple(spec.model_copy(update={"case": without_seed(spec.case)}) for spec in specs)
+    return tuple(updated(spec, case=without_seed(spec.case)) for spec in specs)

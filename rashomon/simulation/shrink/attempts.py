@@ -10,6 +10,7 @@ from rashomon.simulation.explore.simulate_and_check import RunFinding, same_find
 from rashomon.simulation.shrink.budget import ShrinkBudget
 from rashomon.simulation.shrink.scenario_edits import clip_faults
 from rashomon.simulation.shrink.size import Progress, RunSize
+from rashomon.simulation.updated import updated
 
 
 class BudgetUsedUp(Exception):
@@ -55,7 +56,7 @@ class ShrinkAttempts:
         """
         if self._is_used_up():
             raise BudgetUsedUp
-        candidate = clip_faults(self.smallest.model_copy(update=changes))
+        candidate = clip_faults(updated(self.smallest, **changes))
         if candidate == self.smallest:
             return False
         if self.finding.keeps_operations and RunSize.from_spec(candidate).operations < len(self._scenario.operations):
@@ -76,15 +77,15 @@ class ShrinkAttempts:
         return same_finding(spec, self.finding, self._budget.interrupt(self._share), stop_at_violation)
 
     def _try_scenario(self, **changes: Any) -> bool:
-        return self._try(scenario=self._scenario.model_copy(update=changes))
+        return self._try(scenario=updated(self._scenario, **changes))
 
     def _try_fault(self, index: int, **changes: Any) -> bool:
         faults = list(self._scenario.faults)
-        faults[index] = faults[index].model_copy(update=changes)
+        faults[index] = updated(faults[index], **changes)
         return self._try_scenario(faults=faults)
 
     def _try_simulation(self, **changes: Any) -> bool:
-        return self._try(simulation=self.smallest.simulation.model_copy(update=changes))
+        return self._try(simulation=updated(self.smallest.simulation, **changes))
 
     @property
     def _scenario(self) -> ScenarioSpec:

@@ -36,5 +36,5 @@ def minimize(items: Sequence[Item], is_enough: Callable[[list[Item]], bool]) -> 
             end = begin
         if size == 1 and not removed:
             return kept
-        size = size if removed and size == 1 else max(1, size // 2)
+        size = max(1, size // 2)
     return kept

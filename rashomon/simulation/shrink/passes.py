@@ -34,6 +34,7 @@ from rashomon.simulation.shrink.scenario_edits import (
 )
 from rashomon.simulation.shrink.size import MAX_SMALL_FAULTS, MAX_SMALL_OPERATIONS, RunSize
 from rashomon.simulation.shrink.variations import perturb
+from rashomon.simulation.updated import updated
 
 _MAX_PAUSES_SECONDS = (0.2, 0.5, 1.0, 2.0)  # the limits that are tried for idle periods
 SECONDS_AFTER_LAST_OPERATION = (0.1, 0.5, 2.0)
@@ -113,7 +114,7 @@ class Shrinker(ShrinkAttempts, ABC):
     def _try_ending_at(self, end_seconds: float, **scenario_changes: Any) -> None:
         """Try to remove the operations after `end_seconds`, and to end the run shortly after that time."""
         earlier = [operation for operation in self._scenario.operations if operation.at_seconds <= end_seconds]
-        scenario = self._scenario.model_copy(update={"operations": earlier, **scenario_changes})
+        scenario = updated(self._scenario, operations=earlier, **scenario_changes)
         self._try(scenario=scenario, duration_seconds=round(end_seconds + SECONDS_AFTER_LAST_OPERATION[0], 3))
 
     # The passes that several kinds of subject use
@@ -265,9 +266,6 @@ class Shrinker(ShrinkAttempts, ABC):
         if self._scenario.workload_resumes_at is not None:  # the test of recovery needs clients at all replicas
             return
         numbers = {old: new for new, old in enumerate(processes_in_order(self._scenario))}
-        operations = [
-            operation.model_copy(update={"process": numbers[operation.process]})
-            for operation in self._scenario.operations
-        ]
-        clients = self.smallest.clients.model_copy(update={"concurrency": max(1, len(numbers))})
-        self._try(clients=clients, scenario=self._scenario.model_copy(update={"operations": operations}))
+        operations = [updated(operation, process=numbers[operation.process]) for operation in self._scenario.operations]
+        clients = updated(self.smallest.clients, concurrency=max(1, len(numbers)))
+        self._try(clients=clients, scenario=updated(self._scenario, operations=operations))

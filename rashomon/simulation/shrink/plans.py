@@ -24,6 +24,7 @@ from rashomon.simulation.shrink.attempts import BudgetUsedUp
 from rashomon.simulation.shrink.budget import ShrinkBudget
 from rashomon.simulation.shrink.size import MAX_PROGRAM_STEPS
 from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
+from rashomon.simulation.updated import updated
 
 _SEEDS = 1_000_000
 _MAX_FAILURES = 80
@@ -40,7 +41,7 @@ class PlanShrinker:
         self._smallest = spec
         # Steps are removed by identity, because different steps can be equal.
         rounds = [[step.model_copy() for step in steps] for steps in self._plan.rounds]
-        self._smallest = spec.model_copy(update={"failover_plan": self._plan.model_copy(update={"rounds": rounds})})
+        self._smallest = updated(spec, failover_plan=updated(self._plan, rounds=rounds))
         self._finding = finding
         self._budget = budget
         self._share = share
@@ -55,9 +56,7 @@ class PlanShrinker:
         with suppress(BudgetUsedUp):
             while len(self._plan.rounds) > 1 and self._try_without(self._plan.rounds[-1]):
                 pass
-            self._try(
-                self._smallest.model_copy(update={"replicas": replicas, "names": self._smallest.names[:replicas]})
-            )
+            self._try(updated(self._smallest, replicas=replicas, names=self._smallest.names[:replicas]))
             self._remove_in_order()
             while self._size > MAX_PROGRAM_STEPS and len(self._rejected) < _MAX_FAILURES:
                 removed = self._choose_steps()
@@ -98,9 +97,9 @@ class PlanShrinker:
     def _try_without(self, removed: Collection[PlanStep], seed: int | None = None) -> bool:
         identities = set(map(id, removed))
         rounds = [[step for step in steps if id(step) not in identities] for steps in self._plan.rounds]
-        plan = self._plan.model_copy(update={"rounds": list(filter(None, rounds))})
+        plan = updated(self._plan, rounds=list(filter(None, rounds)))
         seed = self._smallest.seed if seed is None else seed
-        return self._try(self._smallest.model_copy(update={"failover_plan": plan, "seed": seed}))
+        return self._try(updated(self._smallest, failover_plan=plan, seed=seed))
 
     def _try(self, candidate: RunSpec) -> bool:
         """Keep the candidate if it has the finding, and return whether it has. Raises `BudgetUsedUp`."""
@@ -131,29 +130,26 @@ def similar_planned_runs(spec: RunSpec, first_number: int, min_replicas: int) ->
     """Yield runs with random plans that use the run's kinds of faults. There are none if the program has no leader."""
     if not spec.allowed_faults or spec.replicas < MIN_REPLICAS:
         return
-    faults = spec.nemesis.choices
     # Options that the campaign does not state were chosen at random.
     faults = [
-        fault.model_copy(
-            update={"options": {name: value for name, value in fault.options.items() if name in fault.stated}}
-        )
-        for fault in faults
+        updated(fault, options={name: value for name, value in fault.options.items() if name in fault.stated})
+        for fault in spec.nemesis.choices
     ]
     names = [name for name in sorted(spec.allowed_faults) if fault_traits(name).category == "message"]
     faults += [FaultChoice(fault=name) for name in names + (spec.failover_plan.faults if spec.failover_plan else [])]
-    nemesis = spec.nemesis.model_copy(update={"allowed": sorted(spec.allowed_faults)})
-    clients = spec.clients.model_copy(update={"concurrency": min(spec.clients.concurrency, 2 * spec.replicas)})
-    changes = {"failover_plan": None, "simulation": SimulationSpec(), "nemesis": nemesis, "clients": clients}
+    nemesis = updated(spec.nemesis, allowed=sorted(spec.allowed_faults))
+    clients = updated(spec.clients, concurrency=min(spec.clients.concurrency, 2 * spec.replicas))
+
     try:
-        case = learn_from_trial(spec.model_copy(update=changes))
+        case = learn_from_trial(
+            updated(spec, failover_plan=None, simulation=SimulationSpec(), nemesis=nemesis, clients=clients)
+        )
     except NeedsRealTime:
         return
     for number in count(first_number):
         rng = random.Random(f"{spec.seed}/planned/{number}")
         replicas = min(spec.replicas, max(min_replicas, rng.choice((MIN_REPLICAS, MIN_REPLICAS, spec.replicas))))
-        run = case.model_copy(
-            update={"seed": rng.randrange(_SEEDS), "replicas": replicas, "names": spec.names[:replicas]}
-        )
+        run = updated(case, seed=rng.randrange(_SEEDS), replicas=replicas, names=spec.names[:replicas])
         if case.explore is None or (planned := with_failover_plan(run, faults, case.explore)) is None:
             return
         yield planned

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
-from rashomon.harness.spec.run import RunSpec, ScenarioSpec
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.spec.run import ScenarioSpec
 from rashomon.simulation.shrink.executables import ExecutableShrinker, PassPostponed
 from rashomon.simulation.shrink.passes import Pass
 from rashomon.simulation.shrink.plans import similar_planned_runs
 from rashomon.simulation.shrink.scenario_edits import likely_operations
 from rashomon.simulation.shrink.size import MAX_PROGRAM_STEPS, RunSize
 from rashomon.simulation.shrink.variations import random_excerpt
+from rashomon.simulation.updated import updated
 
 _PATIENCE = 6  # the number of consecutive failures after which a coarse pass over a program's run is postponed
 _THINNED_SHARES = (0.1, 0.3, 0.1, 0.5) * 3  # the fractions of unrelated operations that successive attempts keep
@@ -27,9 +27,7 @@ class ProgramShrinker(ExecutableShrinker):
     def is_small_enough(size: RunSize) -> bool:
         return size.steps <= MAX_PROGRAM_STEPS
 
-    @staticmethod
-    def planned_runs(spec: RunSpec, first_number: int, min_replicas: int) -> Iterator[RunSpec]:
-        return similar_planned_runs(spec, first_number, min_replicas)
+    planned_runs = staticmethod(similar_planned_runs)
 
     def _passes(self) -> Sequence[Pass]:
         return (
@@ -80,11 +78,11 @@ class ProgramShrinker(ExecutableShrinker):
 
     def _thin_out_operations(self) -> None:
         """Try random subsets of the operations that include the proof. Each subset gives the elections another chance."""
-        is_read = WORKLOADS[self.smallest.workload.name].is_read
+
         for share in _THINNED_SHARES:
             if self.size.steps <= MAX_PROGRAM_STEPS:
                 return
-            needed = self._rng.choice(likely_operations(self._scenario, self._latest_finding.proof, is_read)[:2])
+            needed = self._rng.choice(likely_operations(self.smallest, self._latest_finding.proof)[:2])
             operations = self._scenario.operations
             kept = [operation for operation in operations if operation in needed or self._rng.random() < share]
             self._try_scenario(operations=kept)
@@ -94,13 +92,13 @@ class ProgramShrinker(ExecutableShrinker):
         for _ in range(_EXCERPTS_PER_ROUND if self._scenario.faults else 0):
             changes = random_excerpt(self.smallest, self._latest_finding, startup_seconds, self._rng)
             steps = self.size.steps
-            if steps > max(MAX_PROGRAM_STEPS, RunSize.from_spec(self.smallest.model_copy(update=changes)).steps):
+            if steps > max(MAX_PROGRAM_STEPS, RunSize.from_spec(updated(self.smallest, **changes)).steps):
                 self._try(**changes)
 
     def _guess_operations(self) -> None:
         """Try to keep little more than the operations that prove the finding, and to deliver all messages."""
-        is_read = WORKLOADS[self.smallest.workload.name].is_read
-        for operations in likely_operations(self._scenario, self._latest_finding.proof, is_read):
+
+        for operations in likely_operations(self.smallest, self._latest_finding.proof):
             if self._try_scenario(operations=operations):
                 break
         self._try_scenario(messages={})
@@ -109,7 +107,7 @@ class ProgramShrinker(ExecutableShrinker):
         is_unspecific = self.kind.is_stall or (self.kind.is_crash and not self.finding.crash_signature)
         if is_unspecific and self.size.steps:
             # A program may not work at all in so small a cluster, which would be a different bug.
-            empty = scenario.model_copy(update={"operations": [], "faults": [], "messages": {}})
-            if self._reproduce(self.smallest.model_copy(update=self._changes_for_replicas(empty, count)), False):
+            empty = updated(scenario, operations=[], faults=[], messages={})
+            if self._reproduce(updated(self.smallest, **self._changes_for_replicas(empty, count)), False):
                 return False
         return super()._try_replicas(scenario, count)

@@ -10,6 +10,7 @@ from rashomon.simulation.shrink.scenario_edits import default_sizes, default_tim
 from rashomon.simulation.shrink.to_scenario import delays_as_messages
 from rashomon.simulation.shrink.variations import SMALL_SIZES, snapshot_options_of, with_option
 from rashomon.simulation.simulator.run import simulate
+from rashomon.simulation.updated import updated
 
 _SKIPPED_SHARES = (0.8, 0.5, 0.25)  # fractions of the run's duration to remove from its beginning
 
@@ -120,4 +121,4 @@ class ProtocolShrinker(Shrinker):
     def _default_clients(self) -> None:
         """Try to disable client retries, and to reset the client timeout to its default."""
         for changes in ({"attempts": 1}, {"timeout_seconds": ClientsSpec().timeout_seconds}):
-            self._try(clients=self.smallest.clients.model_copy(update=changes))
+            self._try(clients=updated(self.smallest.clients, **changes))

@@ -20,24 +20,30 @@ from typing import Any
 from rashomon.faults.targets import replace_targets
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.spec.run import RunSpec, ScenarioFault, ScenarioOperation, ScenarioSpec
+from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import keys_of
 from rashomon.node.machine import Operation
-from rashomon.node.protocols import PROTOCOLS, protocol_traits
-from rashomon.simulation.generate.option_values import FieldValues
+from rashomon.node.protocols import protocol_traits
+from rashomon.simulation.generate.option_values import FieldValues, default_options
 from rashomon.simulation.shrink.ddmin import Item, minimize
+from rashomon.simulation.updated import updated
 
 # Operations
 
 
-def likely_operations(
-    scenario: ScenarioSpec, proof: Iterable[tuple[int, int]], is_read: Callable[[Operation], bool]
-) -> list[list[ScenarioOperation]]:
+def as_sent(operation: ScenarioOperation) -> Operation:
+    return {"f": operation.f, "key": operation.key, "value": operation.value}
+
+
+def likely_operations(spec: RunSpec, proof: Iterable[tuple[int, int]]) -> list[list[ScenarioOperation]]:
     """Return selections of the operations that may suffice for a finding, beginning with the boldest guess.
 
     `proof` is the finding's `RunFinding.proof`. The other operations matter mostly if they write, or use the same keys.
     """
-    operations = scenario.operations_by_time()
-    sent = [Operation(f=operation.f, key=operation.key, value=operation.value) for operation in operations]
+    assert spec.scenario is not None
+    is_read = WORKLOADS[spec.workload.name].is_read
+    operations = spec.scenario.operations_by_time()
+    sent = list(map(as_sent, operations))
     proving: set[int] = set()
     for process, call_ns in proof:
         due = [
@@ -71,7 +77,7 @@ def single_replica_partitions(allowed: Iterable[str], replicas: Sequence[str]) -
 def join_faults(faults: Sequence[ScenarioFault], first: ScenarioFault, second: ScenarioFault) -> list[ScenarioFault]:
     """Return `faults` with `first` and `second` merged into one fault that lasts from the earlier start to the later end."""
     begin, end = min(first.at_seconds, second.at_seconds), max(first.until_seconds, second.until_seconds)
-    joined = first.model_copy(update={"at_seconds": begin, "until_seconds": end})
+    joined = updated(first, at_seconds=begin, until_seconds=end)
     return [joined if fault is first else fault for fault in faults if fault is not second]
 
 
@@ -96,11 +102,11 @@ def clip_faults(spec: RunSpec) -> RunSpec:
     assert spec.scenario is not None
     end = spec.duration_seconds
     faults = [
-        fault if fault.until_seconds <= end else fault.model_copy(update={"until_seconds": end})
+        fault if fault.until_seconds <= end else updated(fault, until_seconds=end)
         for fault in spec.scenario.faults
         if fault.at_seconds < end
     ]
-    return spec.model_copy(update={"scenario": spec.scenario.model_copy(update={"faults": faults})})
+    return updated(spec, scenario=updated(spec.scenario, faults=faults))
 
 
 # Replicas and processes
@@ -120,27 +126,26 @@ def keep_replicas(scenario: ScenarioSpec, replicas: Sequence[str]) -> ScenarioSp
     """
     kept = set(replicas)
     operations = [
-        operation if operation.replica in kept else operation.model_copy(update={"replica": replicas[0]})
+        operation if operation.replica in kept else updated(operation, replica=replicas[0])
         for operation in scenario.operations
     ]
     faults = [fault for fault in scenario.faults if fault.options.get("target", replicas[0]) in kept]
     messages = {name: delivery for name, delivery in scenario.messages.items() if _endpoints(name) <= kept | {"client"}}
-    return scenario.model_copy(update={"operations": operations, "faults": faults, "messages": messages})
+    return updated(scenario, operations=operations, faults=faults, messages=messages)
 
 
 def swap_replicas(scenario: ScenarioSpec, first: str, second: str) -> ScenarioSpec:
     """Swap the names of two replicas in all operations, faults and messages of a scenario."""
     names = {first: second, second: first}
     operations = [
-        operation.model_copy(update={"replica": names.get(operation.replica, operation.replica)})
-        for operation in scenario.operations
+        updated(operation, replica=names.get(operation.replica, operation.replica)) for operation in scenario.operations
     ]
     faults = [
-        fault.model_copy(update={"options": replace_targets(fault.options, lambda name: names.get(name, name))})
+        updated(fault, options=replace_targets(fault.options, lambda name: names.get(name, name)))
         for fault in scenario.faults
     ]
     messages = {_rename_endpoints(name, names): delivery for name, delivery in scenario.messages.items()}
-    return scenario.model_copy(update={"operations": operations, "faults": faults, "messages": messages})
+    return updated(scenario, operations=operations, faults=faults, messages=messages)
 
 
 # Times
@@ -148,16 +153,15 @@ def swap_replicas(scenario: ScenarioSpec, first: str, second: str) -> ScenarioSp
 
 def start_at(scenario: ScenarioSpec, begin: float) -> ScenarioSpec:
     """Remove everything before the time `begin` from a scenario, and shift the rest so that `begin` becomes time 0."""
-    later = scenario.model_copy(
-        update={
-            "operations": [operation for operation in scenario.operations if operation.at_seconds >= begin],
-            "faults": [fault for fault in scenario.faults if fault.until_seconds > begin],
-            "messages": {
-                name: delivery
-                for name, delivery in scenario.messages.items()
-                if (sent := sent_seconds(name)) is not None and sent >= begin
-            },
-        }
+    later = updated(
+        scenario,
+        operations=[operation for operation in scenario.operations if operation.at_seconds >= begin],
+        faults=[fault for fault in scenario.faults if fault.until_seconds > begin],
+        messages={
+            name: delivery
+            for name, delivery in scenario.messages.items()
+            if (sent := sent_seconds(name)) is not None and sent >= begin
+        },
     )
     return change_times(later, lambda time: max(0.0, time - begin))
 
@@ -182,21 +186,19 @@ def shorten_pauses(scenario: ScenarioSpec, max_seconds: float) -> Callable[[floa
 
 def change_times(scenario: ScenarioSpec, new_time: Callable[[float], float]) -> ScenarioSpec:
     """Apply the function `new_time` to the times of all operations, faults and messages of a scenario."""
-    operations: list[ScenarioOperation] = [
-        operation.model_copy(update={"at_seconds": round(new_time(operation.at_seconds), 6)})
-        for operation in scenario.operations
+    operations = [
+        updated(operation, at_seconds=round(new_time(operation.at_seconds), 6)) for operation in scenario.operations
     ]
-    faults: list[ScenarioFault] = [
-        fault.model_copy(
-            update={
-                "at_seconds": round(new_time(fault.at_seconds), 6),
-                "until_seconds": round(new_time(fault.until_seconds), 6),
-            }
+    faults = [
+        updated(
+            fault,
+            at_seconds=round(new_time(fault.at_seconds), 6),
+            until_seconds=round(new_time(fault.until_seconds), 6),
         )
         for fault in scenario.faults
     ]
     messages = {_change_sent_time(name, new_time): delivery for name, delivery in scenario.messages.items()}
-    return scenario.model_copy(update={"operations": operations, "faults": faults, "messages": messages})
+    return updated(scenario, operations=operations, faults=faults, messages=messages)
 
 
 # Names of messages
@@ -239,7 +241,7 @@ def minimize_by_group(
     """Apply delta debugging to whole groups of items. Nothing is returned: `is_enough` must store the items that it
     accepts.
     """
-    groups = list(dict.fromkeys(group(item) for item in items))
+    groups = list(dict.fromkeys(map(group, items)))
 
     def are_enough(kept: list[Any]) -> bool:
         names = set(kept)
@@ -252,14 +254,14 @@ def minimize_by_group(
 def default_timeouts(spec: RunSpec) -> Iterator[FieldValues]:
     """Yield changes to the spec that reset the timeouts, first without and then with scaling the scenario's times."""
     assert spec.scenario is not None
-    options, defaults = spec.system.options, _defaults(spec)
+    options, defaults = spec.system.options, default_options(spec.system.name)
     times = {
         name: defaults[name]
         for name in options
         if name.endswith("_seconds") and name in defaults and name not in spec.system.stated
     }
     factors = {default / options[name] for name, default in times.items() if options[name] != default and options[name]}
-    protocol = spec.system.model_copy(update={"options": {**options, **times}})
+    protocol = updated(spec.system, options={**options, **times})
     for factor in (1.0, max(factors)) if factors else ():
         scenario = change_times(spec.scenario, partial(mul, factor))
         yield {"system": protocol, "scenario": scenario, "duration_seconds": round(spec.duration_seconds * factor, 3)}
@@ -267,13 +269,8 @@ def default_timeouts(spec: RunSpec) -> Iterator[FieldValues]:
 
 def default_sizes(spec: RunSpec) -> Iterator[tuple[str, Any]]:
     """Yield the name and the default of each size option, such as the snapshot interval, that has a random value."""
-    defaults = _defaults(spec)
+    defaults = default_options(spec.system.name)
     sizes = protocol_traits(spec.system.name).explored_values.keys() - spec.system.stated
     for name, value in spec.system.options.items():
         if name in sizes and value != defaults.get(name, value):
             yield name, defaults[name]
-
-
-def _defaults(spec: RunSpec) -> FieldValues:
-    defaults: FieldValues = PROTOCOLS[spec.system.name].Options().model_dump(mode="json")
-    return defaults

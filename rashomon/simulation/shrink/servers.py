@@ -9,11 +9,10 @@ from collections.abc import Iterator, Sequence
 
 from rashomon.harness.spec.run import ScenarioOperation
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.node.machine import Operation
 from rashomon.simulation.shrink.ddmin import minimize
 from rashomon.simulation.shrink.executables import ExecutableShrinker
 from rashomon.simulation.shrink.passes import Pass
-from rashomon.simulation.shrink.scenario_edits import likely_operations
+from rashomon.simulation.shrink.scenario_edits import as_sent, likely_operations
 from rashomon.simulation.shrink.size import MAX_SMALL_OPERATIONS
 
 _MAX_PROOFS = 3
@@ -34,7 +33,7 @@ class ServerShrinker(ExecutableShrinker):
 
     def _try_thinning(self, share: float) -> bool:
         """Try to keep the proof and a random share of the other operations. Some bugs need load, such as a snapshot."""
-        proving = likely_operations(self._scenario, self._latest_finding.proof, self._is_read)[0]
+        proving = likely_operations(self.smallest, self._latest_finding.proof)[0]
         needed = set(map(id, self._with_context(proving)))
         operations = self._scenario.operations
         return self._try_scenario(
@@ -47,7 +46,7 @@ class ServerShrinker(ExecutableShrinker):
         Removing operations shifts the servers' timers, so the proofs whose operations are furthest apart come first.
         """
         proofs = sorted([self._latest_finding.proof, *self._latest_finding.other_proofs], key=_span_ns, reverse=True)
-        selections = [likely_operations(self._scenario, proof, self._is_read) for proof in proofs[:_MAX_PROOFS]]
+        selections = [likely_operations(self.smallest, proof) for proof in proofs[:_MAX_PROOFS]]
         for proving, *_ in selections:
             yield self._with_context(proving)
         yield self._with_context(selections[0][2])  # all operations on the keys of a proof
@@ -59,25 +58,18 @@ class ServerShrinker(ExecutableShrinker):
         each process. It opens the process's connection, perhaps to a leader that is later replaced.
         """
         operations = self._scenario.operations_by_time()
-        keys, last_seconds = (
-            {operation.key for operation in kept},
-            max((other.at_seconds for other in kept), default=0.0),
-        )
+        keys = {operation.key for operation in kept}
+        last_seconds = max((operation.at_seconds for operation in kept), default=0.0)
+        is_read = WORKLOADS[self.smallest.workload.name].is_read
         later_reads = [
             operation
             for operation in operations
-            if operation.key in keys and operation.at_seconds >= last_seconds and self._reads(operation)
+            if operation.key in keys and operation.at_seconds >= last_seconds and is_read(as_sent(operation))
         ]
         first_by_process = {operation.process: operation for operation in reversed(operations)}
         openers = [first_by_process[operation.process] for operation in kept]
         chosen = set(map(id, (*kept, *later_reads[:_LATER_READS], *openers)))
         return [operation for operation in operations if id(operation) in chosen]
-
-    def _is_read(self, operation: Operation) -> bool:
-        return bool(WORKLOADS[self.smallest.workload.name].is_read(operation))
-
-    def _reads(self, operation: ScenarioOperation) -> bool:
-        return self._is_read(Operation(f=operation.f, key=operation.key, value=operation.value))
 
     def _fewer_operations(self) -> None:
         needs_operation = not (self.kind.is_crash or self.kind.is_stall)

@@ -54,6 +54,7 @@ from rashomon.simulation.shrink.size import Progress, RunSize
 from rashomon.simulation.shrink.to_scenario import as_scenario
 from rashomon.simulation.shrink.variations import generate_similar_run
 from rashomon.simulation.simulator.run import SimulationResult, simulate
+from rashomon.simulation.updated import updated
 
 _SHRINKER_BY_KIND: dict[SubjectKind, type[Shrinker]] = {
     PROTOCOL_KIND: ProtocolShrinker,
@@ -116,7 +117,7 @@ def shrink(
     `KeyboardInterrupt` is raised instead of `RunFailed`.
     """
     if spec.scenario is not None and spec.scenario.point is not None:  # it refers to steps that shrinking removes
-        spec = spec.model_copy(update={"scenario": spec.scenario.model_copy(update={"point": None})})
+        spec = updated(spec, scenario=updated(spec.scenario, point=None))
     budget = ShrinkBudget(limit_seconds, max_attempts, cancelled)
     subject = subject_kind(spec)
     shrinker_class = _SHRINKER_BY_KIND[subject]
@@ -143,17 +144,19 @@ def shrink(
     if final_deadline.is_set():
         operations = best.size.operations
         raise out_of_time_error(cancelled(), f"when the run still had {operations:,} operations, too many to be shown")
-    if subject.may_not_repeat and not any(candidate.kind == best.kind for candidate in findings):
+    repeated = next((candidate for candidate in findings if candidate.kind == best.kind), None)
+    if subject.may_not_repeat and repeated is None:
         if is_trusted and is_converted and best.smallest is scenario_run:
             raise _lost_in_conversion(finding.kind)
         raise NotReproduced(
             "the smallest run lost its finding when it was repeated, so the program is not deterministic in virtual time: "
             "use the report of the original run"
         )
-    finding = next((candidate for candidate in findings if candidate.kind == best.kind), best.finding)
-    finding = replace(finding, keeps_operations=keeps_operations)
-    after, similar = best.size, search.has_used_similar_run
-    return ShrinkResult(best.smallest, finding, simulated, before, after, budget.attempts, best.minimal, similar)
+    finding = replace(repeated or best.finding, keeps_operations=keeps_operations)
+
+    return ShrinkResult(
+        best.smallest, finding, simulated, before, best.size, budget.attempts, best.minimal, search.has_used_similar_run
+    )
 
 
 def shrink_in_parallel(
@@ -348,8 +351,8 @@ def keep_one_assertion(
     if kind.checker != Assertions.name:
         return _with_assertions(spec, []), False
     failed = failed_assertions(simulated.events) or spec.checks.assertions
-    scenario = spec.scenario.model_copy(update={"operations": [], "faults": []})
-    empty = _with_assertions(spec, failed).model_copy(update={"scenario": scenario})
+    scenario = updated(spec.scenario, operations=[], faults=[])
+    empty = updated(_with_assertions(spec, failed), scenario=scenario)
     always_failing = failed_assertions(simulate(empty, statuses=False, interrupt=deadline).events)
     name = min(failed, key=lambda name: name in always_failing)
     return _with_assertions(spec, [name]), name in always_failing or deadline.is_set()
@@ -357,5 +360,5 @@ def keep_one_assertion(
 
 def _with_assertions(spec: RunSpec, names: Sequence[str]) -> RunSpec:
     checkers = [name for name in spec.checks.checkers if names or name != Assertions.name]
-    checks = spec.checks.model_copy(update={"assertions": list(names), "checkers": checkers})
-    return spec.model_copy(update={"checks": checks})
+    checks = updated(spec.checks, assertions=list(names), checkers=checkers)
+    return updated(spec, checks=checks)

@@ -30,11 +30,12 @@ from rashomon.harness.spec.run import (
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import Workload
-from rashomon.node.machine import Operation
 from rashomon.node.registry import declared_traits
 from rashomon.simulation.explore.simulate_and_check import FindingKind
 from rashomon.simulation.generate.option_values import FieldValues
+from rashomon.simulation.shrink.scenario_edits import as_sent
 from rashomon.simulation.simulator.run import SimulationResult
+from rashomon.simulation.updated import updated
 
 _RELIABLE_NETWORK = {
     "lost": 0.0,
@@ -86,7 +87,7 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     )
     simulation = _RELIABLE_NETWORK if keeps_check else {**_RELIABLE_NETWORK, "liveness_seconds": 0.0}
     if spec.cluster_kind.runs_servers:  # single TCP segments mean nothing to a reader, so their faults stay as they are
-        scenario, simulation = scenario.model_copy(update={"messages": {}}), {}
+        scenario, simulation = updated(scenario, messages={}), {}
     changes: FieldValues = {
         "scenario": scenario,
         "nemesis": NemesisSpec(name="scenario", allowed=sorted(spec.allowed_faults)),
@@ -95,17 +96,17 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
         "patient_final_reads": keeps_final_reads,
         "minimum_operations": 0,
         "duration_seconds": duration_seconds,
-        "simulation": spec.simulation.model_copy(update=simulation),
+        "simulation": updated(spec.simulation, **simulation),
     }
     if spec.clients.replica is not None:  # each operation of the scenario already names that replica
-        changes["clients"] = spec.clients.model_copy(update={"mode": "pinned"})
-    return spec.model_copy(update=changes)
+        changes["clients"] = updated(spec.clients, mode="pinned")
+    return updated(spec, **changes)
 
 
 def _unbind(workload: type[Workload], operation: ScenarioOperation) -> ScenarioOperation:
-    sent: Operation = {"f": operation.f, "key": operation.key, "value": operation.value}
+    sent = as_sent(operation)
     planned = workload.unbind(sent)
-    return operation if planned == sent else operation.model_copy(update=planned)
+    return operation if planned == sent else updated(operation, **planned)
 
 
 def _needs_final_reads(kind: FindingKind) -> bool:
@@ -229,9 +230,9 @@ def delays_as_messages(spec: RunSpec, simulated: SimulationResult) -> RunSpec:
         late_ns = arrivals.get(step["key"], end) - step["time"] - delay_ns
         if late_ns > 0 and step.get("fate", "on time") in ("on time", "late"):
             messages[name] = f"late {late_ns / 1e6:.6f}"
-    scenario = spec.scenario.model_copy(update={"messages": messages})
-    simulation = spec.simulation.model_copy(update={"jitter_ms": 0.0, "overtaking": 0.0, "uneven_ms": 0.0})
-    return spec.model_copy(update={"scenario": scenario, "simulation": simulation})
+    scenario = updated(spec.scenario, messages=messages)
+    simulation = updated(spec.simulation, jitter_ms=0.0, overtaking=0.0, uneven_ms=0.0)
+    return updated(spec, scenario=scenario, simulation=simulation)
 
 
 def _named_messages(steps: Iterable[Step]) -> Iterator[tuple[str, Step]]:

@@ -18,7 +18,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
-from typing import TypeVar
 
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, subseed
 from rashomon.harness.campaign.case_names import without_seed
@@ -38,7 +37,9 @@ from rashomon.simulation.explore.simulate_and_check import RunFinding
 from rashomon.simulation.generate.option_values import FieldValues
 from rashomon.simulation.generate.settings import MIN_REPLICAS
 from rashomon.simulation.generate.targeted_faults import fault_names
+from rashomon.simulation.shrink.ddmin import Item
 from rashomon.simulation.shrink.scenario_edits import change_times, likely_operations, sent_seconds
+from rashomon.simulation.updated import updated
 
 SNAPSHOT_OPTIONS = ("snapshot_every", "compact_every")
 """The protocol options that set after how many operations a replica takes a snapshot or compacts its journal."""
@@ -50,7 +51,7 @@ _FAULT_COUNTS = (0, 1, 1, 2, 2, 3, 4)
 _FAULT_SECONDS = (0.1, 0.4, 1.0)
 _MOVES_SECONDS = (0.001, 0.01, 0.05, 0.2)  # standard deviations by which `perturb` moves times
 
-Item = TypeVar("Item")
+
 _EXCERPT_FAULT_COUNTS = (1, 1, 1, 2, 2, 3, 4)
 _SHARES_OF_OTHER_OPERATIONS = (0.0, 0.0, 0.0, 0.1, 0.4)
 _MARGIN_SECONDS = 0.3
@@ -70,21 +71,20 @@ def generate_similar_run(spec: RunSpec, number: int, durations: Sequence[float],
     replicas = rng.choice((spec.replicas, min(spec.replicas, min_size)))
     if spec.clients.mode == "pinned":  # every replica needs a client, or the surviving replicas may have none
         concurrency = max(concurrency, min(replicas, spec.clients.concurrency))
-    clients = {"concurrency": concurrency, "rate_per_second": round(operations / duration, 2)}
-    return spec.model_copy(
-        update={
-            "case": f"{without_seed(spec.case)}, seed {seed}",
-            "seed": seed,
-            "replicas": replicas,
-            "names": spec.names[:replicas],
-            "duration_seconds": duration,
-            "system": _randomize_snapshot_options(spec, rng),
-            "workload": _share_keys(spec.workload, concurrency),
-            "clients": spec.clients.model_copy(update=clients),
-            "nemesis": _choose_faults(spec, duration, rng),
-            "simulation": _choose_network(spec, rng),
-            "minimum_operations": 0,
-        }
+
+    return updated(
+        spec,
+        case=f"{without_seed(spec.case)}, seed {seed}",
+        seed=seed,
+        replicas=replicas,
+        names=spec.names[:replicas],
+        duration_seconds=duration,
+        system=_randomize_snapshot_options(spec, rng),
+        workload=_share_keys(spec.workload, concurrency),
+        clients=updated(spec.clients, concurrency=concurrency, rate_per_second=round(operations / duration, 2)),
+        nemesis=_choose_faults(spec, duration, rng),
+        simulation=_choose_network(spec, rng),
+        minimum_operations=0,
     )
 
 
@@ -99,7 +99,7 @@ def snapshot_options_of(spec: RunSpec) -> list[str]:
 def with_option(spec: RunSpec, name: str, value: object) -> RunSpec:
     """Return a copy of the run in which the protocol's option `name` is set to `value`."""
     options = {**spec.system.options, name: value}
-    return spec.model_copy(update={"system": spec.system.model_copy(update={"options": options})})
+    return updated(spec, system=updated(spec.system, options=options))
 
 
 def _randomize_snapshot_options(spec: RunSpec, rng: random.Random) -> Named:
@@ -114,14 +114,12 @@ def _share_keys(workload: Named, concurrency: int) -> Named:
     if "processes_per_key" not in WORKLOADS[workload.name].Options.model_fields:
         return workload
     sharing = max(concurrency, workload.options.get("processes_per_key", 0))
-    return workload.model_copy(update={"options": {**workload.options, "processes_per_key": sharing}})
+    return updated(workload, options={**workload.options, "processes_per_key": sharing})
 
 
 def _choose_faults(spec: RunSpec, duration: float, rng: random.Random) -> NemesisSpec:
     """Choose up to four of the run's faults at random. Each is injected once, or whenever its trigger event occurs."""
-    pool = [
-        stream.model_copy(update={"choices": [choice]}) for stream in spec.nemesis.streams for choice in stream.choices
-    ]
+    pool = [updated(stream, choices=[choice]) for stream in spec.nemesis.streams for choice in stream.choices]
     chosen = [rng.choice(pool) for _ in range(rng.choice(_FAULT_COUNTS))] if pool else []
     streams = [_inject_once(stream, duration, rng) for stream in chosen]
     allowed = sorted(spec.allowed_faults)
@@ -130,7 +128,7 @@ def _choose_faults(spec: RunSpec, duration: float, rng: random.Random) -> Nemesi
 
 def _inject_once(stream: FaultStream, duration: float, rng: random.Random) -> FaultStream:
     if stream.trigger is not None and stream.trigger.after_replies:  # a small run has too few requests to wait for many
-        return stream.model_copy(update={"trigger": stream.trigger.model_copy(update={"after_replies": 1})})
+        return updated(stream, trigger=updated(stream.trigger, after_replies=1))
     if stream.at_seconds is None and stream.every_seconds is None:  # it has a trigger
         return stream
     latest = max(0.0, duration - MIN_INJECTION_SECONDS)
@@ -140,13 +138,13 @@ def _inject_once(stream: FaultStream, duration: float, rng: random.Random) -> Fa
 
 def _choose_duration(choice: FaultChoice, rng: random.Random) -> FaultChoice:
     shorter = (seconds for seconds in _FAULT_SECONDS if seconds < choice.for_seconds)
-    return choice.model_copy(update={"for_seconds": rng.choice((choice.for_seconds, *shorter))})
+    return updated(choice, for_seconds=rng.choice((choice.for_seconds, *shorter)))
 
 
 def _choose_network(spec: RunSpec, rng: random.Random) -> SimulationSpec:
     """Choose at random between the run's network settings and the defaults. The liveness check is disabled in both."""
     default = SimulationSpec(liveness_seconds=0.0)
-    return default if rng.random() < 0.5 else spec.simulation.model_copy(update={"liveness_seconds": 0.0})
+    return default if rng.random() < 0.5 else updated(spec.simulation, liveness_seconds=0.0)
 
 
 def perturb(spec: RunSpec, rng: random.Random, fewer_faults: bool) -> RunSpec:
@@ -159,17 +157,16 @@ def perturb(spec: RunSpec, rng: random.Random, fewer_faults: bool) -> RunSpec:
         operations = _remove_some(operations, rng)
     spread = rng.choice(_MOVES_SECONDS)
     share = rng.choice((0.0, 0.3, 1.0))
-    scenario = spec.scenario.model_copy(
-        update={
-            "operations": [
-                _move_operation(operation, spread, rng) if rng.random() < share / 2 else operation
-                for operation in operations
-            ],
-            "faults": [_move_fault(fault, spread, rng) if rng.random() < share else fault for fault in faults],
-        }
+    scenario = updated(
+        spec.scenario,
+        operations=[
+            _move_operation(operation, spread, rng) if rng.random() < share / 2 else operation
+            for operation in operations
+        ],
+        faults=[_move_fault(fault, spread, rng) if rng.random() < share else fault for fault in faults],
     )
     seed = rng.randrange(1_000_000) if share == 0.0 or rng.random() < 0.3 else spec.seed
-    return spec.model_copy(update={"scenario": scenario, "seed": seed})
+    return updated(spec, scenario=scenario, seed=seed)
 
 
 def _remove_some(items: list[Item], rng: random.Random) -> list[Item]:
@@ -178,12 +175,12 @@ def _remove_some(items: list[Item], rng: random.Random) -> list[Item]:
 
 
 def _move_operation(operation: ScenarioOperation, spread: float, rng: random.Random) -> ScenarioOperation:
-    return operation.model_copy(update={"at_seconds": _move(operation.at_seconds, spread, rng)})
+    return updated(operation, at_seconds=_move(operation.at_seconds, spread, rng))
 
 
 def _move_fault(fault: ScenarioFault, spread: float, rng: random.Random) -> ScenarioFault:
     begin, end = _move(fault.at_seconds, spread, rng), _move(fault.until_seconds, spread, rng)
-    return fault.model_copy(update={"at_seconds": min(begin, end), "until_seconds": max(begin, end)})
+    return updated(fault, at_seconds=min(begin, end), until_seconds=max(begin, end))
 
 
 def _move(seconds: float, spread: float, rng: random.Random) -> float:
@@ -194,7 +191,7 @@ def random_excerpt(spec: RunSpec, finding: RunFinding, startup_seconds: float, r
     """Return changes that turn the run into an excerpt. `startup_seconds` is the time until the cluster serves requests."""
     scenario = spec.scenario
     assert scenario is not None
-    proof, related, *_ = likely_operations(scenario, finding.proof, WORKLOADS[spec.workload.name].is_read)
+    proof, related, *_ = likely_operations(spec, finding.proof)
     anchor = rng.choice(related[-3:]).at_seconds if proof else spec.duration_seconds
     faults, count = sorted(scenario.faults, key=lambda fault: fault.at_seconds), rng.choice(_EXCERPT_FAULT_COUNTS)
     earlier = sum(fault.at_seconds <= anchor for fault in faults)
@@ -220,7 +217,7 @@ def random_excerpt(spec: RunSpec, finding: RunFinding, startup_seconds: float, r
         for name, delivery in scenario.messages.items()
         if keeps_messages and begin <= (sent_seconds(name) or 0.0) <= end
     }
-    excerpt = scenario.model_copy(update={"operations": operations, "faults": faults, "messages": messages})
+    excerpt = updated(scenario, operations=operations, faults=faults, messages=messages)
     return {
         "scenario": change_times(excerpt, new_time),
         "duration_seconds": round(new_time(spec.duration_seconds) + _MARGIN_SECONDS, 3),

@@ -345,24 +345,26 @@ class VirtualNetwork:
             pings.sent += 1
             elapsed_ns += direction.delay_ns + int(direction.jitter_ns * pings.next_random())
             mode = direction.condition.mode
+            seconds = elapsed_ns / SECOND
             arrived = direction.stream == "responses"
             if mode is Mode.REFUSE:
-                return Ping(link, "refused", elapsed_ns / SECOND)
+                return Ping(link, "refused", seconds)
             if mode is Mode.RESET:
-                return Ping(link, "closed", elapsed_ns / SECOND, "Connection reset by peer", request_arrived=arrived)
+                return Ping(link, "closed", seconds, "Connection reset by peer", request_arrived=arrived)
             if mode is Mode.DROP:
                 return Ping(link, "timeout", timeout_seconds, request_arrived=arrived)
             if target == "down":
-                return Ping(link, "closed", elapsed_ns / SECOND, f"{link.target} is down")
+                return Ping(link, "closed", seconds, f"{link.target} is down")
             elapsed_ns += direction.condition.latency_ms * MILLISECOND
             elapsed_ns += _transmission_ns(direction.condition, _PING_BYTES[direction.stream])
-        if target == "paused" or elapsed_ns / SECOND > timeout_seconds:
+        seconds = elapsed_ns / SECOND
+        if target == "paused" or seconds > timeout_seconds:
             return Ping(link, "timeout", timeout_seconds)
         if (loss := self._lost_responses.choose(link, f"{link} {_PING} {pings.sent}")) is Mode.RESET_RESPONSE:
-            return Ping(link, "closed", elapsed_ns / SECOND, "Connection reset by peer")
+            return Ping(link, "closed", seconds, "Connection reset by peer")
         if loss is Mode.DROP_RESPONSE:
             return Ping(link, "timeout", timeout_seconds)
-        return Ping(link, "ok", elapsed_ns / SECOND)
+        return Ping(link, "ok", seconds)
 
     # ---- sending messages
 
@@ -429,13 +431,14 @@ class VirtualNetwork:
     ) -> Mode:
         """The slower part of `send`, for messages that are lost, delayed, duplicated or traced."""
         name = f"{direction.name} {kind} {message_type.sent}"
+        is_between_replicas = direction.link.source != CLIENT
         delivery, late_ns = self._final_delivery(direction, kind, name, text, delivery)
-        if delivery != "on time" and direction.link.source != CLIENT:
+        if delivery != "on time" and is_between_replicas:
             self._affected[delivery][kind] += 1
         if self._trace is not None:
             fate = None if delivery == "on time" and late_ns is None else _describe_fate(delivery, late_ns)
-            time_ns = self._loop.now - self.began_ns
-            self._trace.add_message(time_ns, "send", direction.source, direction.target, name, text, fate)
+
+            self._trace.add_message(self._time_ns, "send", direction.source, direction.target, name, text, fate)
         mode = direction.condition.mode
         condition_delay = (
             0 if direction.condition is CLEAR else self._queued_delay(direction, len(text) + _ENVELOPE_BYTES)
@@ -455,20 +458,20 @@ class VirtualNetwork:
             arrival = queue.latest = arrival if arrival > queue.latest else queue.latest
         if delivery == "late" or condition_delay:
             self.delayed_until_ns = max(self.delayed_until_ns, arrival)
-        if self._holder is not None and delivery == "on time" and direction.link.source != CLIENT:
+        if self._holder is not None and delivery == "on time" and is_between_replicas:
             arrive = partial(self._arrive_named, direction, name, text, deliver, arguments)
             sent = {} if self._trace is None else self._trace.last_step()
             self._holder.carry(MessageInFlight(direction.link, kind, arrival, arrive, sent))
         else:
             self._loop.call_at(arrival, self._arrive_named, direction, name, text, deliver, arguments)
-        if self._old_copies_share and self.begun and direction.link.source != CLIENT:
+        if self._old_copies_share and self.begun and is_between_replicas:
             if message_type.sent_at + _RARE_AFTER_NS < self._loop.now:
                 self._loop.call_at(arrival, self.deliver_old_copies, direction.target)
             message_type.sent_at = self._loop.now
             if delivery == "on time" and self._old_copies_rng.random() < self._old_copies_share:
                 step = None if self._trace is None else self._trace.last_step()
                 self._keep_copy(_OldCopy(direction, kind, name, text, deliver, arguments, arrival, step))
-        if self._repeats_old_responses and self.begun and direction.link.source != CLIENT and delivery == "on time":
+        if self._repeats_old_responses and self.begun and is_between_replicas and delivery == "on time":
             step = None if self._trace is None else self._trace.last_step()
             self._track_request_ids(_OldCopy(direction, kind, name, text, deliver, arguments, arrival, step))
         if delivery == "duplicated":
@@ -530,7 +533,7 @@ class VirtualNetwork:
 
     def _override(self, direction: LinkDirection, kind: str, name: str) -> Override | None:
         timed = self._timed_overrides.get(f"{direction.name} {kind}")
-        if timed and self.begun and timed[0].from_ns <= self._loop.now - self.began_ns:
+        if timed and self.begun and timed[0].from_ns <= self._time_ns:
             timed[0].passed += 1
             if timed[0].passed > timed[0].skip:
                 return timed.popleft().override
@@ -568,8 +571,7 @@ class VirtualNetwork:
             self._trace_loss(direction, name, f"the link was cut meanwhile ({direction.condition})")
             return
         if self._trace is not None:
-            time_ns = self._loop.now - self.began_ns
-            self._trace.add_message(time_ns, "deliver", direction.target, direction.source, name, text, None)
+            self._trace.add_message(self._time_ns, "deliver", direction.target, direction.source, name, text, None)
         deliver(*arguments, text)
 
     def _add_type(self, direction: LinkDirection, kind: str) -> _MessageType:
@@ -601,8 +603,12 @@ class VirtualNetwork:
 
     def _trace_loss(self, direction: LinkDirection, name: str, why: str) -> None:
         if self._trace is not None:
-            time_ns = self._loop.now - self.began_ns
-            self._trace.add(time_ns, "lost", direction.source, peer=direction.target, key=name, why=why)
+            self._trace.add(self._time_ns, "lost", direction.source, peer=direction.target, key=name, why=why)
+
+    @property
+    def _time_ns(self) -> int:
+        """The time since the run began."""
+        return self._loop.now - self.began_ns
 
 
 def _describe_fate(delivery: Delivery, late_ns: int | None) -> Step:

@@ -37,7 +37,6 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
 
 from rashomon.faults.cluster import CLIENT, Condition, Mode
 from rashomon.faults.parallel import sequentially
@@ -268,10 +267,9 @@ class _ProtocolSimulation(Simulation):
         used = [event["process"] for event in self.history.events if isinstance(event["process"], int)]
         process = first_unused_process(max(used, default=0) + 1, clients.concurrency)
         replicas = self.cluster.members() if clients.replica is None else (clients.replica,)
-        timed_out = send_last_requests(self.cluster, self.runtime, self.workload, process, replicas)
-        if timed_out is not None:
-            self.stalled = Stalled(timed_out.sentence, timed_out.time_ns, tuple(replicas))
-            self.history.note_observation(STALLED, timed_out.sentence, replicas)
+        self.stalled = send_last_requests(self.cluster, self.runtime, self.workload, process, replicas)
+        if self.stalled is not None:
+            self.history.note_observation(STALLED, self.stalled.sentence, replicas)
 
     def _note_if_liveness_untested(self, members: int) -> str | None:
         spec = self.spec
@@ -407,17 +405,9 @@ def write_trace(directory: Path, steps: Iterable[Step]) -> None:
     write_lines(directory / "trace.jsonl", steps)
 
 
-class TimedOutRequest(NamedTuple):
-    """A request of the final liveness check that got no response."""
-
-    sentence: str
-    time_ns: int
-    """The time at which the request was first sent."""
-
-
 def send_last_requests(
     cluster: SimulatedCluster, runtime: SimulatedRuntime, workload: Workload, process: int, replicas: Sequence[str]
-) -> TimedOutRequest | None:
+) -> Stalled | None:
     """Send a write to each replica in turn. Returns the first request that gets no response in time, or None.
 
     `process` is the client's process number, which no other client may have used.
@@ -425,8 +415,9 @@ def send_last_requests(
     rng = rng_for(cluster.world.seed, "last request")
     changes = _changes(cluster.world, workload, process)
     for number, (replica, change) in enumerate(zip(rng.sample(replicas, len(replicas)), changes, strict=False)):
-        if timed_out := _send_last_request(cluster, runtime, rng, replica, f"p{process}", number, change):
-            return timed_out
+        began_ns = cluster.world.time_ns
+        if sentence := _send_last_request(cluster, runtime, rng, replica, f"p{process}", number, change):
+            return Stalled(sentence, began_ns, tuple(replicas))
     return None
 
 
@@ -444,10 +435,10 @@ def _send_last_request(
     client: str,
     number: int,
     operation: Operation,
-) -> TimedOutRequest | None:
+) -> str | None:
     """Send a request while the network is lossy, and retry it once if it times out. Returns None if it gets a response."""
     world = cluster.world
-    network, began_ns = world.network, world.time_ns
+    network = world.network
     seconds = world.settings.liveness_seconds
     timeout_seconds = seconds / _ATTEMPTS  # long enough for protocols that reply `info` only after several seconds
     has_response = False
@@ -473,9 +464,8 @@ def _send_last_request(
     lost = sorted((network.counts()["lost"] - lost_before).items())
     if runtime.run_loop(seconds, lambda: has_response, every_ms=10):
         return None
-    sentence = (
+    return (
         f"a lone client got no response from {replica} within {seconds:g} s, although it sent "
         f"{describe_operation(operation)!r} twice; messages between replicas were lost only in "
         f"the first {lossy_seconds:.2f} s (lost: {', '.join(f'{count} {kind!r}' for kind, count in lost) or 'none'})"
     )
-    return TimedOutRequest(sentence, began_ns)

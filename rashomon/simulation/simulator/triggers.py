@@ -22,19 +22,18 @@ class Triggers:
     """Decides which replica events inject faults, for all of the nemesis's fault streams that have a trigger."""
 
     def __init__(self, streams: Sequence[FaultStream], duration_seconds: float, seed: int) -> None:
+        self._end_ns = round(duration_seconds * SECOND)
         self._streams = [
-            _TriggeredStream(name, stream.trigger, stream.choices, round(duration_seconds * SECOND), seed)
+            _TriggeredStream(name, stream.trigger, stream.choices, self._end_ns, seed)
             for name, stream in named_streams(streams)
             if stream.trigger is not None
         ]
-        self._events: set[tuple[str, str]] = {
-            (stream.trigger.event, stream.trigger.kind) for stream in streams if stream.trigger is not None
-        }
+        triggers = [stream.trigger for stream in streams if stream.trigger is not None]
+        self._events: set[tuple[str, str]] = {(trigger.event, trigger.kind) for trigger in triggers}
         self._events |= {stream.leader_event for stream in self._streams if stream.leader_event is not None}
         self._events.add(("reply", ""))
         self._matches_any = any(event == "any" for event, _ in self._events)
-        self._recent = RecentEvents() if any(stream.trigger and stream.trigger.rarity for stream in streams) else None
-        self._end_ns = round(duration_seconds * SECOND)
+        self._recent = RecentEvents() if any(trigger.rarity for trigger in triggers) else None
 
     def __bool__(self) -> bool:
         """Return whether any stream has a trigger."""

@@ -12,6 +12,7 @@ from typing import Literal
 from rashomon.harness.errors import MissingAbility
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec.run import RunSpec
+from rashomon.simulation.updated import updated
 
 ClockName = Literal["virtual", "real"]
 
@@ -71,8 +72,8 @@ def keep_clock(spec: RunSpec) -> RunSpec:
 
 def with_clock(spec: RunSpec, clock: ClockName, is_requested: bool = True) -> RunSpec:
     stated = {*spec.system.stated, "clock"} if is_requested else set(spec.system.stated) - {"clock"}
-    changes = {"options": {**spec.system.options, "clock": clock}, "stated": sorted(stated)}
-    return spec.model_copy(update={"system": spec.system.model_copy(update=changes)})
+    system = updated(spec.system, options={**spec.system.options, "clock": clock}, stated=sorted(stated))
+    return updated(spec, system=system)
 
 
 def is_clock_requested(spec: RunSpec) -> bool:

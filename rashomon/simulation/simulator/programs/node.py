@@ -69,7 +69,8 @@ class Node:
         self._hosting = hosting
         self._options = options
         self._directory = hosting.directory / name
-        self._process: NodeProcess | None = None
+        self.process: NodeProcess | None = None
+        """The current incarnation, or None while the node is down."""
         self._is_paused = False
         self._is_input_closed = False
         self._is_advance_scheduled = False
@@ -88,14 +89,9 @@ class Node:
     @property
     def state(self) -> ReplicaState:
         self.notice_exit()
-        if self._process is None:
+        if self.process is None:
             return "down"
-        return "paused" if self._is_paused and self._process.is_paused else "up"
-
-    @property
-    def process(self) -> NodeProcess | None:
-        """The current incarnation, or None while the node is down."""
-        return self._process
+        return "paused" if self._is_paused and self.process.is_paused else "up"
 
     def start(self) -> None:
         """Start the program. Raises `BadInput` or `RunFailed` if the operating system cannot execute it."""
@@ -114,50 +110,50 @@ class Node:
             on_stderr=self._on_stderr,
         )
         try:
-            self._process = self._hosting.start(self.name, launch)
+            self.process = self._hosting.start(self.name, launch)
         except OSError as error:
             raise start_failure(self._options.bin, error) from error
         self.add_step("start", incarnation=self.incarnation)
         self._schedule_advance()
 
     def kill(self) -> None:
-        if self._process is not None:
+        if self.process is not None:
             self.was_stopped = True
             self.add_step("kill", incarnation=self.incarnation)
             self.stop()
 
     def stop(self) -> None:
         """End the program, without recording a fault."""
-        process, self._process = self._process, None
+        process, self.process = self.process, None
         self.is_ready = self._is_paused = False
         self._wake_ns = None
         if process is not None:
             process.kill()
 
     def pause(self) -> None:
-        if self._process is not None and not self._is_paused:
+        if self.process is not None and not self._is_paused:
             self._is_paused = self.was_stopped = True
-            self._process.pause()
+            self.process.pause()
             self.add_step("pause")
 
     def resume(self) -> None:
-        if self._process is not None and self._is_paused:
+        if self.process is not None and self._is_paused:
             self._is_paused = False
             self._asked_ns = None
-            self._process.resume()
+            self.process.resume()
             self.add_step("resume")
             self._schedule_advance()
 
     def set_clock(self, offset_seconds: float, rate: float) -> None:
-        if self._process is not None:
-            self._process.set_clock(self._loop.now, offset_seconds, rate)
+        if self.process is not None:
+            self.process.set_clock(self._loop.now, offset_seconds, rate)
             self._schedule_advance()
 
     def close_input(self) -> None:
         """Ask the program to exit. Its exit is then not a death."""
-        if self._process is not None:
+        if self.process is not None:
             self._is_input_closed = True
-            self._process.close_input()
+            self.process.close_input()
             self._schedule_advance()
 
     def wipe(self) -> WipeResult:
@@ -177,7 +173,7 @@ class Node:
 
     def notice_exit(self) -> None:
         """Record a death if the program has exited."""
-        if self._process is None or (exit_code := self._process.exit_code) is None:
+        if self.process is None or (exit_code := self.process.exit_code) is None:
             return
         if self._is_input_closed:
             self.stop()
@@ -199,7 +195,7 @@ class Node:
         """Append a line to the program's input. Returns False if it is lost, because the node is down, or is paused and has
         no room for it.
         """
-        process = self._process
+        process = self.process
         if process is None:
             return False
         if process.buffered_bytes > MAX_UNREAD_BYTES // 2:
@@ -220,15 +216,15 @@ class Node:
 
     def _advance(self) -> None:
         self._is_advance_scheduled = False
-        if self._process is None:
+        if self.process is None:
             return
-        process, earlier_delay_ns = self._process, self._process.added_delay_ns
+        process, earlier_delay_ns = self.process, self.process.added_delay_ns
         wake_ns = process.advance(self._loop.now)
         if self.is_ready:
             self.added_delay_ns += process.added_delay_ns - earlier_delay_ns
-        if wake_ns is not None and self._process.busy_waiting_ns > _LONG_POLLING_NS:
+        if wake_ns is not None and self.process.busy_waiting_ns > _LONG_POLLING_NS:
             self._last_polling_ns = self._loop.now
-            self._check_busy_waiting(self._process)
+            self._check_busy_waiting(self.process)
         if wake_ns is not None and (self._wake_ns is None or wake_ns < self._wake_ns):
             self._wake_ns = wake_ns
             self._loop.call_at(wake_ns, self._on_timeout, wake_ns)

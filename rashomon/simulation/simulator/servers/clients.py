@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 import socket
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -108,21 +109,22 @@ class ClientRunner:
     def __init__(self, machine: ServerMachine, system: ExternalSystem, replicas: Sequence[str]) -> None:
         self._machine = machine
         self._system = system
-        self._output = bytearray()
+        self._output = deque[int](maxlen=_OUTPUT_BYTES)
         self._idle: dict[tuple[str, str], ClientSession] = {}
         """By the name of the client and the replica."""
         python, *arguments = system.client_command
         variables = {"REPLICAS": " ".join(replicas), **system.client_variables}
-        self._program = machine.start([python, clients.__file__, _SOCKET_NAME, *arguments], variables, self._add_output)
-
-    def _add_output(self, data: bytes) -> None:
-        self._output += data
-        del self._output[:-_OUTPUT_BYTES]
+        self._program = machine.start(
+            [python, clients.__file__, _SOCKET_NAME, *arguments], variables, self._output.extend
+        )
 
     def is_listening(self) -> bool:
         """Return whether the process accepts sessions. Raises `ClusterError` if it has exited."""
         if (exit_code := self._program.exit_code) is not None:
-            reason = last_line(redact(self._output.decode("utf-8", "replace"))) or "the client class cannot be started"
+            reason = (
+                last_line(redact(bytes(self._output).decode("utf-8", "replace")))
+                or "the client class cannot be started"
+            )
             if exit_code == _EXIT_NOT_FOUND:
                 reason += self._system.how_to_install
             raise ClusterError(reason)

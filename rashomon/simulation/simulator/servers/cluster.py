@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from signal import Signals
-from typing import Any, Literal
+from typing import Literal
 
 from rashomon.faults import timing
 from rashomon.faults.cluster import CLIENT, ClusterError, DiskState, MemberChange, ReplicaState, WipeResult
@@ -48,6 +47,10 @@ class ServerCluster(BaseCluster):
         self.program_clocks, self.real_disks = host.program_clocks, host.real_disks
         self._replicas = _ServerReplicas(host, system, self.replicas)
         self.ready_seconds = self._replicas.ready_seconds
+        self.change_options = self._replicas.change_options
+        self.runs_with = self._replicas.runs_with
+        self.allow_exit = self._replicas.allow_exit
+        self.command_lines = host.command_lines
         self.scripts = ClusterScripts(self._replicas)
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self._is_changing_members = False
@@ -107,18 +110,6 @@ class ServerCluster(BaseCluster):
 
     def resume(self, replica: str) -> None:
         self._replicas.resume(replica)
-
-    def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
-        self._replicas.change_options(replica, changes)
-
-    def runs_with(self, replica: str, options: Mapping[str, Any]) -> bool:
-        return self._replicas.runs_with(replica, options)
-
-    def command_lines(self, replica: str) -> list[str]:
-        return self.host.command_lines(replica)
-
-    def allow_exit(self, replica: str, is_allowed: bool) -> None:
-        self._replicas.allow_exit(replica, is_allowed)
 
     def all_deaths(self, replica: str) -> list[Death]:
         if self._replicas.has_run:  # a run can be interrupted before the replicas start

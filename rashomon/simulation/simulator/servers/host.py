@@ -5,7 +5,7 @@ from __future__ import annotations
 import pwd
 import shutil
 import signal
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import replace
@@ -63,6 +63,10 @@ class ServerReplica:
     def processes(self) -> list[ServerProcess]:
         return [program.process for program in self.programs if program.process is not None]
 
+    def delay_of_processes_ns(self) -> int:
+        """The delay that virtual time has added to the processes that are still running."""
+        return sum(process.added_delay_ns for process in self.processes())
+
 
 class ServerHost(Host):
     """Runs each replica on a machine of `site`. `cleanup` closes the logs, which are written to the directory `logs`."""
@@ -101,7 +105,7 @@ class ServerHost(Host):
         replica.exit_code, replica.variables = None, _variables(programs)
         replica.log.start_incarnation(replica.incarnation)
         self._wake(replica)
-        self._world.add_step("start", replica.machine.name, incarnation=replica.incarnation)
+        self._world.add_step("start", name, incarnation=replica.incarnation)
         replica.is_preparing = bool(programs.prepare) and not replica.is_prepared
         if replica.is_preparing:
             _empty(place.folder)  # a kill during an earlier `prepare` may have left partial files
@@ -163,7 +167,7 @@ class ServerHost(Host):
         self._end(replica, exit_code)
 
     def _end(self, replica: ServerReplica, exit_code: int | None) -> None:
-        replica.added_delay_ns += sum(process.added_delay_ns for process in replica.processes())
+        replica.added_delay_ns += replica.delay_of_processes_ns()
         replica.state, replica.exit_code, replica.is_stopping = "down", exit_code, False
         programs, replica.programs = replica.programs, {}
         for program in programs:
@@ -183,7 +187,7 @@ class ServerHost(Host):
 
     def kill(self, replica: str) -> None:
         if (victim := self.replicas[replica]).state != "down":
-            self._world.add_step("kill", victim.machine.name, incarnation=victim.incarnation)
+            self._world.add_step("kill", replica, incarnation=victim.incarnation)
             self._disks.by_replica[replica].note_mappings(victim.processes())
             self._end(victim, -signal.SIGKILL)
 
@@ -201,14 +205,14 @@ class ServerHost(Host):
         target.state = "paused"
         for process in target.processes():
             process.pause()
-        self._world.add_step("pause", target.machine.name)
+        self._world.add_step("pause", replica)
 
     def resume(self, replica: str) -> None:
         target = self.replicas[replica]
         self._wake(target)
         for process in target.processes():
             process.resume()
-        self._world.add_step("resume", target.machine.name)
+        self._world.add_step("resume", replica)
         target.machine.wake()
 
     @property
@@ -230,7 +234,7 @@ class ServerHost(Host):
         target.machine.make_private_files()
         target.is_prepared = False
         self._disks.after_erasing(replica)
-        self._world.add_step("wipe", target.machine.name)
+        self._world.add_step("wipe", replica)
         return WipeResult(before, size_of_files(directory))
 
     # ---- scripts
@@ -275,20 +279,20 @@ class _ServerScript(ScriptProcess):
     def __init__(self, machine: ServerMachine, programs: Programs) -> None:
         (command,) = programs.commands.values()
         self._machine = machine
-        self._output = bytearray()
+        self._output = deque[int](maxlen=_OUTPUT_BYTES)
         self._program = machine.start(
-            command, _variables(programs), self._add_output, directory=programs.folder, user_id=_user_id(programs.user)
+            command,
+            _variables(programs),
+            self._output.extend,
+            directory=programs.folder,
+            user_id=_user_id(programs.user),
         )
-
-    def _add_output(self, data: bytes) -> None:
-        self._output += data
-        del self._output[:-_OUTPUT_BYTES]
 
     def exit_code(self) -> int | None:
         return self._program.exit_code
 
     def text(self) -> str:
-        return self._output.decode("utf-8", "replace")
+        return bytes(self._output).decode("utf-8", "replace")
 
     def close(self) -> None:
         self._machine.kill(self._program)

@@ -137,7 +137,7 @@ class _ServerSimulation(Simulation):
 
     def _delays_ns(self) -> dict[str, int]:
         return {
-            name: replica.added_delay_ns + sum(process.added_delay_ns for process in replica.processes())
+            name: replica.added_delay_ns + replica.delay_of_processes_ns()
             for name, replica in self._host.replicas.items()
         }
 
@@ -231,6 +231,6 @@ def _stage(cluster: ServerCluster, name: str) -> str:
         stage += " and had logged nothing"
     else:
         stage += f" and had last logged at {replica.last_output_ns / SECOND:.0f} s"
-    if seconds := sum(process.added_delay_ns for process in replica.processes()) // SECOND:
+    if seconds := replica.delay_of_processes_ns() // SECOND:
         stage += f", with threads delayed by {counted(seconds, 'second')} for never waiting"
     return stage

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import struct
+from collections.abc import Callable, Generator
 from contextlib import suppress
 
 from rashomon.harness import linux
@@ -131,6 +132,12 @@ def _real_child(call: SystemCall, id_type: int, virtual_id: int) -> int | None:
     return min(members, key=lambda child: bool(child.threads)).pid if members else None
 
 
+def _is_interrupted(call: SystemCall, options: int, attempt: Callable[[], bool]) -> Generator[None, None, bool]:
+    """Wait for a child until `attempt` succeeds, and return whether a signal ended a blocking wait first."""
+    deadline = call.program.clock.after(0) if options & _WNOHANG else None
+    return (yield from wait_until(call, deadline, condition=attempt)) is WaitEnd.INTERRUPTED and deadline is None
+
+
 def _wait4(call: SystemCall) -> WaitingResult:
     pid, status_address, options, usage_address, *_ = call.arguments
     pid = int32(pid)
@@ -143,8 +150,7 @@ def _wait4(call: SystemCall) -> WaitingResult:
         result = -errno.ECHILD if child is None else call.execute(child, status_address, options | _WNOHANG, 0)
         return result != 0
 
-    deadline = call.program.clock.after(0) if options & _WNOHANG else None
-    if (yield from wait_until(call, deadline, condition=attempt)) is WaitEnd.INTERRUPTED and deadline is None:
+    if (yield from _is_interrupted(call, options, attempt)):
         return call.fail_with_restart(linux.ERESTARTSYS)
     if result > 0:
         write_usage(call, usage_address)
@@ -170,8 +176,7 @@ def _waitid(call: SystemCall) -> WaitingResult:
         siginfo = call.memory.read(scratch, linux.SIGINFO_SIZE)
         return result != 0 or any(siginfo)  # the structure stays zero if no child has ended
 
-    deadline = call.program.clock.after(0) if options & _WNOHANG else None
-    if (yield from wait_until(call, deadline, condition=attempt)) is WaitEnd.INTERRUPTED and deadline is None:
+    if (yield from _is_interrupted(call, options, attempt)):
         return call.fail_with_restart(linux.ERESTARTSYS)
     if result == 0:
         siginfo = virtual_siginfo(call.program, siginfo)
