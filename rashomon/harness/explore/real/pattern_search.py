@@ -17,7 +17,7 @@ from rashomon.harness.explore.real.ballast_runs import ballast_trials
 from rashomon.harness.explore.real.episodes import count_played, expected_seconds, is_episodic
 from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.plan import LIMITS_EVERY, GeneratedRun, Plan, leaves_trace
-from rashomon.harness.explore.real.playbook import BALLAST_RUN
+from rashomon.harness.explore.real.playbook import BALLAST_RUN, RANDOM_RUN
 from rashomon.harness.explore.real.random_episodes import random_run
 from rashomon.harness.explore.real.state import Purpose, SearchState
 from rashomon.harness.explore.real.trials import RunOutcome, Trial
@@ -210,8 +210,9 @@ def randomized_run(plan: Plan, workloads: Sequence[str], number: int) -> Generat
     if plan.subject.require and number % LIMITS_EVERY == 0:
         return plan.with_limits(workload, number // LIMITS_EVERY, rng)
     turns, position = divmod(number + 1, _SINGLE_PATTERN_EVERY)
-    choice = random_run(plan, workload, number - turns, rng) if position else None
-    return GeneratedRun(choice.faults_name, choice) if choice else plan.random_pattern(workload, rng)
+    if position and (choice := random_run(plan, workload, number - turns, rng)):
+        return GeneratedRun(RANDOM_RUN, choice)
+    return plan.random_pattern(workload, turns if plan.skips_idle_time and not position else number, rng)
 
 
 def _may_share_run(plan: Plan, trial: Trial) -> bool:

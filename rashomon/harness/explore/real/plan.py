@@ -304,9 +304,10 @@ class Plan:
         runs = (self._run_of_pattern(workload, name, variant, rng) for workload in workloads)
         return (run for run in runs if not self.subject.why_impossible(run.choice))
 
-    def random_pattern(self, workload: str, rng: random.Random) -> GeneratedRun:
-        """Return a run of a random pattern or list of the campaign's faults, under the light or the heavy load."""
-        run = self._run_of_pattern(workload, rng.choice(self.pattern_names), rng.choice(("light", "heavy")), rng)
+    def random_pattern(self, workload: str, turn: int, rng: random.Random) -> GeneratedRun:
+        """Return a run of a pattern or of the campaign's own faults, under a random load. They take turns in random order."""
+        names = self.rng_for("turns").sample(self.pattern_names, len(self.pattern_names))
+        run = self._run_of_pattern(workload, names[turn % len(names)], rng.choice(("light", "heavy")), rng)
         return self._with_maintenance(run) if rng.random() < 0.5 else run
 
     def with_limits(self, workload: str, turn: int, rng: random.Random) -> GeneratedRun:

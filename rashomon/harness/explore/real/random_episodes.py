@@ -60,6 +60,7 @@ def random_run(plan: Plan, workload: str, turn: int, rng: random.Random) -> RunC
     kinds = _KINDS_BY_TURN[turn % len(_KINDS_BY_TURN)]
     menu = [fault for fault in map(_MenuFault._make, plan.repeatable_faults()) if fault.kind in kinds]
     menu = [fault for fault in menu if not fault.options.get("rolling")]  # it takes too long
+    menu += 2 * [fault for fault in menu if fault_traits(fault.name).outage_phrase]  # most bugs need an outage
     if loses_power := any(fault.kind == POWER_LOSS for fault in menu):
         menu += [_MenuFault(fault.name, {**fault.options, "power": True}) for fault in menu if fault.kind == CRASH]
     empty = _with_random_load(plan, workload, "light" if loses_power else _VARIANTS[turn % len(_VARIANTS)], rng)
@@ -92,9 +93,8 @@ def _with_random_load(plan: Plan, workload: str, variant: Variant, rng: random.R
 
 def _random_faults(plan: Plan, menu: Sequence[_MenuFault], rng: random.Random) -> Iterator[FaultItem]:
     """Yield the faults of one episode. It has only a few different ones, so that a fault can recur, also on one replica."""
-    rare_kind = rng.choice(sorted({fault.kind for fault in menu}))
-    rare = [fault for fault in menu if fault.kind == rare_kind]
-    palette = [*rng.choices(menu, k=2), rng.choice(rng.choice((menu, rare)))]
+    declared = [fault for fault in menu if fault.is_upgrade or fault.kind in (MEMBERSHIP, _CLOCK)]
+    palette = [*rng.choices(menu, k=2), rng.choice(rng.choice((menu, declared or menu)))]
     favorite = rng.choice(plan.members) if rng.random() < 0.4 else None
     start = end = float(plan.quiet_seconds)
     previous: list[tuple[_MenuFault, float]] = []
