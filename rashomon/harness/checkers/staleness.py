@@ -214,7 +214,7 @@ class Staleness(SinglePassChecker):
         failed = None if write else rejected_writes([*history.failed, *history.operations]).get((read.key, value))
         problem = problem_of_origin(read, write, failed, f"{who(read)} read {show(read.result)} by {returned(read)}")
         if problem is not None:
-            self.add_finding(*problem, history, list(filter(None, (read, write or failed))))
+            self.add_finding(*problem, list(filter(None, (read, write or failed))))
         return problem is None
 
     def _measure(self, history: KeyHistory, values: _Values, read: HistoryOperation, known: list[_Seen]) -> None:
@@ -254,7 +254,7 @@ class Staleness(SinglePassChecker):
             f"The value had been out of date for at least {_round(stale_ms)} ms."
         )
         update = next((operation for operation in newer if operation.f not in READS), None)
-        self.add_finding("stale read", sentence, history, [*write, *newer, read], Omission.of(update, read))
+        self.add_finding("stale read", sentence, [*write, *newer, read], Omission.of(update, read))
 
 
 def _find_values(history: KeyHistory) -> _Values | None:

@@ -76,5 +76,5 @@ def relax(history: TransactionHistory, times: Times, conflicts: Sequence[Sequenc
 
 def _is_read_only(history: TransactionHistory) -> Flags:
     is_read_only = np.ones(len(history), np.bool_)
-    is_read_only[history.step_transaction[np.isin(history.step_kind, (APPEND, WRITE))]] = False
+    is_read_only[history.step_transaction[history.has_kind(APPEND, WRITE)]] = False
     return is_read_only

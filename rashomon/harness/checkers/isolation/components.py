@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 
 import numpy as np
 
@@ -116,11 +117,12 @@ def has_cycle(edges: Edges, nodes: int, shape: Shape, budget: Budget) -> bool:
     return any(_has_cycle_with_one_rw(batch, len(members), budget) for batch, members in batches)
 
 
-def topological_order(after: Sequence[Iterable[int]], waiting: list[int]) -> list[int]:
+def topological_order(after: Sequence[Iterable[int]]) -> list[int]:
     """Return the nodes in topological order, without those on or behind a cycle.
 
-    `after` has the successors of each node. `waiting` has the number of its incoming edges, and is used up.
+    `after` has the successors of each node.
     """
+    waiting = np.bincount(np.fromiter(chain.from_iterable(after), np.int64), minlength=len(after)).tolist()
     order = [node for node, in_degree in enumerate(waiting) if not in_degree]
     for node in order:  # the list grows during the loop
         for target in after[node]:
@@ -145,7 +147,7 @@ def _has_cycle_with_one_rw(edges: Edges, nodes: int, budget: Budget) -> bool:
     for source, target in zip(edges.source[is_rw].tolist(), edges.target[is_rw].tolist(), strict=True):
         sources_of.setdefault(target, []).append(source)
     after = others.successors(nodes)
-    order = topological_order(after, np.bincount(others.target, minlength=nodes).tolist())
+    order = topological_order(after)
     heads = list(sources_of)
     for first in range(0, len(heads), _BITS):
         reached_by = [0] * nodes

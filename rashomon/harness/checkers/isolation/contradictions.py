@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 import numpy as np
@@ -31,6 +31,11 @@ def find_in_lists(lists: Lists, writers: Writers) -> Iterator[ContradictingSteps
     yield from _intermediate_reads(lists)
 
 
+def first_of_each(is_wrong_by_kind: Mapping[Contradiction, Flags]) -> Iterator[tuple[Contradiction, int]]:
+    """Yield each kind of contradiction that occurs, with the index of its first occurrence."""
+    return ((kind, int(is_wrong.argmax())) for kind, is_wrong in is_wrong_by_kind.items() if is_wrong.any())
+
+
 def _elements(lists: Lists) -> Iterator[ContradictingSteps]:
     """Yield the anomalies among the elements of each key's longest list.
 
@@ -38,16 +43,11 @@ def _elements(lists: Lists) -> Iterator[ContradictingSteps]:
     """
     outcome = np.where(lists.writer == NOWHERE, NOWHERE, lists.history.outcome[lists.writer])
     is_first = (lists.step == NOWHERE) | (lists.element_of[lists.step] == np.arange(len(lists.step)))
-    kinds: tuple[tuple[Contradiction, Flags], ...] = (
-        ("value from nowhere", lists.step == NOWHERE),
-        ("aborted read", outcome == FAIL),
-        ("element twice", ~is_first),
-    )
-    for kind, wrong in kinds:
-        if wrong.any():
-            element = int(np.flatnonzero(wrong)[0])
-            written = [int(lists.step[element])] if kind != "value from nowhere" else []
-            yield ContradictingSteps(kind, (int(lists.reads_of(element)[0]), *written))
+    for kind, element in first_of_each(
+        {"value from nowhere": lists.step == NOWHERE, "aborted read": outcome == FAIL, "element twice": ~is_first}
+    ):
+        written = [int(lists.step[element])] if kind != "value from nowhere" else []
+        yield ContradictingSteps(kind, (int(lists.reads_of(element)[0]), *written))
 
 
 def _other_lists(lists: Lists, writers: Writers) -> Iterator[ContradictingSteps]:
@@ -66,16 +66,13 @@ def _other_lists(lists: Lists, writers: Writers) -> Iterator[ContradictingSteps]
         is_written = written != NOWHERE
         is_repeated = is_written.copy()
         is_repeated[np.unique(written, return_index=True)[1]] = False
-        kinds: tuple[tuple[Contradiction, Flags], ...] = (
-            ("value from nowhere", ~is_written),
-            ("aborted read", is_written & (history.outcome[history.step_transaction[written]] == FAIL)),
-            ("element twice", is_repeated),
-        )
-        for kind, wrong in kinds:
-            if kind not in reported_kinds and wrong.any():
+        is_aborted = is_written & (history.outcome[history.step_transaction[written]] == FAIL)
+        for kind, index in first_of_each(
+            {"value from nowhere": ~is_written, "aborted read": is_aborted, "element twice": is_repeated}
+        ):
+            if kind not in reported_kinds:
                 reported_kinds.add(kind)
-                append = int(written[wrong][0])
-                yield ContradictingSteps(kind, (step, append) if append != NOWHERE else (step,))
+                yield ContradictingSteps(kind, (step, int(written[index])) if is_written[index] else (step,))
 
 
 def previous_writes(groups: Numbers, is_write: Flags) -> Numbers:
@@ -101,7 +98,7 @@ def _intermediate_reads(lists: Lists) -> Iterator[ContradictingSteps]:
 def _within_transactions(lists: Lists) -> Iterator[ContradictingSteps]:
     """Yield internal anomalies: steps of one transaction on one key that contradict each other."""
     history = lists.history
-    is_append = (history.step_kind == APPEND) & (history.outcome[history.step_transaction] != FAIL)
+    is_append = (history.step_kind == APPEND) & ~history.has_outcome(FAIL)
     steps, groups = history.by_transaction_and_key(is_append | lists.is_read)
     before, after = steps[:-1], steps[1:]
     is_pair = groups[1:] == groups[:-1]
@@ -120,14 +117,8 @@ def _within_transactions(lists: Lists) -> Iterator[ContradictingSteps]:
         yield ContradictingSteps("own write missed", (int(reads[missed[0]]), int(own_appends[missed[0]])))
     changed = ~appended & read & (ends[before] != ends[after])
     swapped = appended & ~read & (ends[after] > 0) & ((ends[before] == 0) | (ends[after] < ends[before]))
-    kinds: tuple[tuple[Contradiction, Flags], ...] = (
-        ("read changed", changed),
-        ("appends out of order", swapped),
-    )
-    for kind, wrong in kinds:
-        if wrong.any():
-            first = int(np.flatnonzero(wrong)[0])
-            yield ContradictingSteps(kind, (int(before[first]), int(after[first])))
+    for kind, first in first_of_each({"read changed": changed, "appends out of order": swapped}):
+        yield ContradictingSteps(kind, (int(before[first]), int(after[first])))
     yield from _future_reads(lists, steps, groups, ends, is_append[steps])
 
 

@@ -50,7 +50,7 @@ def finding_from_proof(
 
 def _omission(history: TransactionHistory, write: int, reader: int) -> Omission:
     """Return the fact that the transaction `reader` has missed the step `write`."""
-    writer = int(history.step_transaction[write])
+    writer = history.transaction_of(write)
     read, update = int(history.line[reader]), int(history.line[writer])
     return Omission(history.replica(reader), read, update, history.as_written(write)[2], history.replica(writer))
 
@@ -59,14 +59,14 @@ def finding_from_lost_write(checker: LevelChecker, lost: LostWrite) -> Finding:
     """Return a finding that shows the lost write, the read that missed it, and the write that the read saw instead."""
     history = checker.history
     names = TransactionNames(history)
-    writer, reader = (int(history.step_transaction[step]) for step in (lost.write, lost.read))
+    writer, reader = map(history.transaction_of, (lost.write, lost.read))
     f, key, value = history.as_written(lost.write)
     verb = "appended" if f == "append" else "wrote"
     lines = [
         "An acknowledged write was lost.",
         f"{names(writer)} {verb} {seen(value)} to {show_key(key)} and was acknowledged.",
     ]
-    other = None if lost.other_write == NOWHERE else int(history.step_transaction[lost.other_write])
+    other = None if lost.other_write == NOWHERE else history.transaction_of(lost.other_write)
     other_value = "" if other is None else seen(history.as_written(lost.other_write)[2])
     if lost.pattern == "skipped append":
         assert other is not None
@@ -79,7 +79,7 @@ def finding_from_lost_write(checker: LevelChecker, lost: LostWrite) -> Finding:
         lines.append(f"{names(reader)}, a later transaction of the same process, read {result}.")
         if other is not None:
             older = f"That value is older: {names(other)} had written it"
-            witness = None if lost.earlier_read == NOWHERE else int(history.step_transaction[lost.earlier_read])
+            witness = None if lost.earlier_read == NOWHERE else history.transaction_of(lost.earlier_read)
             evidence = "" if witness is None else f", and {names(witness)} had read it,"
             lines.append(f"{older}{evidence} before the write of {seen(value)}.")
         lines.append(f"No read found {seen(value)} from then on.")

@@ -111,7 +111,7 @@ class LostWrites:
         self._budget = budget
         self._writers = Writers(history)
         self._lists = Lists(history, self._writers)
-        self._is_acknowledged: Flags = history.outcome[history.step_transaction] == OK
+        self._is_acknowledged = history.has_outcome(OK)
         """For each step, whether its transaction was acknowledged."""
         is_ok = history.outcome == OK
         self._rank = np.empty(len(history), np.int64)
@@ -197,7 +197,7 @@ class LostWrites:
 
     def _missing_own_value(self) -> LostWrite | None:
         history = self._history
-        reads = np.flatnonzero(np.isin(history.step_kind, (READ_VALUE, READ_NULL)) & self._is_acknowledged)
+        reads = np.flatnonzero(history.has_kind(READ_VALUE, READ_NULL) & self._is_acknowledged)
         source = np.full(len(history.step_kind), NOWHERE)
         """For each step that read a register, the write step that it observed."""
         values = reads[history.step_kind[reads] == READ_VALUE]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -31,7 +32,7 @@ from rashomon.harness.checkers.text.describe import called, round_times, seen, w
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, in_call_order
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, grouped, in_call_order
 from rashomon.harness.history.validate import validate
 from rashomon.harness.history.values import single_line
 from rashomon.harness.yaml_document import problem_error
@@ -177,9 +178,9 @@ def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], h
         sentence = describe_doubt(doubtful.key, doubtful.client_bug, holders)
         return replace(result, verdict="unknown", sentence=f"{sentence}; {result.sentence}")
 
-    by_key: dict[str, list[HistoryOperation]] = {}
-    for write in lost:
-        by_key.setdefault(write.key, []).append(structs.replace(write.transaction, f=_NOUNS[write.f]))
+    by_key = grouped(
+        (structs.replace(write.transaction, f=_NOUNS[write.f], key=write.key) for write in lost), attrgetter("key")
+    )
     losses = [LostOperations(key, len(writes), writes) for key, writes in by_key.items()]
     writers = {write.transaction.index for write in lost}
 

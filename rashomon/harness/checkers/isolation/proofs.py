@@ -55,7 +55,7 @@ class IsolationProof:
         """
         steps = self.contradiction.steps if self.contradiction else ()
         cycles = [self.cycle, *(excluded.cycle for excluded in self.excluded_orders)]
-        named = [int(history.step_transaction[step]) for step in steps]
+        named = [history.transaction_of(step) for step in steps]
         named += [edge.source for cycle in cycles for edge in cycle]
         named += [
             member for excluded in self.excluded_orders for member in (excluded.order.source, excluded.order.target)

@@ -124,11 +124,7 @@ class TransitiveClosure:
 
     def close(self) -> bool:
         """Recompute the transitive closure. Returns False if the graph has a cycle of the shape."""
-        waiting = [0] * len(self._after)
-        for targets in self._after:
-            for target in targets:
-                waiting[target] += 1
-        order = topological_order(self._after, waiting)
+        order = topological_order(self._after)
         if len(order) < len(self._after):
             return False
         reached = [0] * len(self._after)

@@ -7,9 +7,9 @@ from itertools import pairwise
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps, previous_writes
+from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps, first_of_each, previous_writes
 from rashomon.harness.checkers.isolation.edges import Edges, make_edges
-from rashomon.harness.checkers.isolation.models import WR, WW, Contradiction
+from rashomon.harness.checkers.isolation.models import WR, WW
 from rashomon.harness.checkers.isolation.transactions import (
     FAIL,
     NOWHERE,
@@ -31,7 +31,7 @@ class Registers:
 
     def __init__(self, history: TransactionHistory, writers: Writers) -> None:
         self.history = history
-        self.reads = np.flatnonzero(np.isin(history.step_kind, (READ_VALUE, READ_NULL)))
+        self.reads = np.flatnonzero(history.has_kind(READ_VALUE, READ_NULL))
         self.source = writers.find(history.step_key[self.reads], history.step_value[self.reads])
         """For each read, the write step that it observed. `NOWHERE` if it read the initial value or a value that was
         never written.
@@ -79,25 +79,23 @@ class Registers:
             np.where(has_source, history.step_transaction[source], NOWHERE),
         )
         is_own = reader == writer
-        kinds: tuple[tuple[Contradiction, Flags], ...] = (
-            ("value from nowhere", ~has_source & (history.step_kind[reads] == READ_VALUE)),
-            ("aborted read", has_source & ~is_own & (history.outcome[writer] == FAIL)),
-            ("future read", is_own & (source > reads)),
-            ("intermediate read", has_source & ~is_own & ~self.is_last_write[source]),
-        )
-        for kind, wrong in kinds:
-            if wrong.any():
-                index = int(np.flatnonzero(wrong)[0])
-                yield ContradictingSteps(
-                    kind, (int(reads[index]), int(source[index])) if has_source[index] else (int(reads[index]),)
-                )
+        for kind, index in first_of_each(
+            {
+                "value from nowhere": ~has_source & (history.step_kind[reads] == READ_VALUE),
+                "aborted read": has_source & ~is_own & (history.outcome[writer] == FAIL),
+                "future read": is_own & (source > reads),
+                "intermediate read": has_source & ~is_own & ~self.is_last_write[source],
+            }
+        ):
+            read = int(reads[index])
+            yield ContradictingSteps(kind, (read, int(source[index])) if has_source[index] else (read,))
         yield from self._within_transactions()
 
     def _steps_by_transaction_and_key(self) -> tuple[Numbers, Numbers]:
         """Return the register steps of committed transactions, grouped by transaction and key, and the group of each."""
         history = self.history
-        is_ok = history.outcome[history.step_transaction] == OK
-        return history.by_transaction_and_key(is_ok & np.isin(history.step_kind, (WRITE, READ_VALUE, READ_NULL)))
+        is_ok = history.has_outcome(OK)
+        return history.by_transaction_and_key(is_ok & history.has_kind(WRITE, READ_VALUE, READ_NULL))
 
     def _within_transactions(self) -> Iterator[ContradictingSteps]:
         """Yield reads that contradict an earlier step of the same transaction on the same key."""

@@ -278,8 +278,8 @@ def _join(models: Iterable[IsolationModel], word: str) -> str:
 def _transaction_evidence(lists: Lists, requires_durability: bool) -> OperationEvidence:
     """Return the evidence of a history. With `requires_durability`, a write that may be lost is a doubt."""
     history = lists.history
-    is_ok = history.outcome[history.step_transaction] == OK
-    is_write = (history.step_kind == APPEND) | (history.step_kind == WRITE)
+    is_ok = history.has_outcome(OK)
+    is_write = history.has_kind(APPEND, WRITE)
     shows_data = (history.step_kind == READ_VALUE) | ((history.step_kind == READ_LIST) & (history.step_value != 0))
     return OperationEvidence(
         bool((history.outcome == OK).any()),
@@ -316,7 +316,7 @@ def _unconfirmed_write(lists: Lists, is_ok: Flags, is_write: Flags) -> str | Non
     if not len(missed):
         return None
     _, key, value = history.as_written(int(missed[0]))
-    location = history.location(int(history.step_transaction[missed[0]]))
+    location = history.location(history.transaction_of(missed[0]))
     return (
         f"the acknowledged write of {show(value)} to {show(key)} ({location}) may be lost, because the last reads of that "
         "key miss it: end the test with reads of an up-to-date replica, or require only an isolation level with --model"

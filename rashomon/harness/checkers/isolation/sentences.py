@@ -280,7 +280,7 @@ def explain_contradiction(
     history: TransactionHistory, anomaly: ContradictingSteps, names: TransactionNames
 ) -> list[str]:
     """Return the lines of a finding for an anomaly that is not a cycle."""
-    reader, writer = (int(history.step_transaction[step]) for step in (anomaly.steps[0], anomaly.steps[-1]))
+    reader, writer = map(history.transaction_of, (anomaly.steps[0], anomaly.steps[-1]))
     _, key, seen = history.as_written(anomaly.steps[0])
     _, _, value = history.as_written(anomaly.steps[-1])
     words = {"seen": show_read(seen), "value": show_read(value), "key": show_key(key)}

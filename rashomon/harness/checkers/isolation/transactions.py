@@ -121,6 +121,17 @@ class TransactionHistory:
         """Return the indexes of a transaction's steps."""
         return range(int(self.first_step[transaction]), int(self.first_step[transaction + 1]))
 
+    def transaction_of(self, step: int) -> int:
+        return int(self.step_transaction[step])
+
+    def has_kind(self, *kinds: int) -> Flags:
+        """Return for each step whether it has one of the kinds."""
+        return np.isin(self.step_kind, kinds)
+
+    def has_outcome(self, outcome: int) -> Flags:
+        """Return for each step whether its transaction has the outcome."""
+        return np.equal(self.outcome[self.step_transaction], outcome)
+
     def by_transaction_and_key(self, is_chosen: Flags) -> tuple[Numbers, Numbers]:
         """Return the chosen steps, grouped by transaction and key, and the group of each."""
         steps = np.flatnonzero(is_chosen)
@@ -165,17 +176,17 @@ class TransactionHistory:
         """
         has_value = self.step_value == self._code_of(value)
         for step in np.flatnonzero(has_value & (self.step_kind == WRITE)).tolist():
-            key, location = show(self.as_written(step)[1]), self.location(int(self.step_transaction[step]))
+            key, location = show(self.as_written(step)[1]), self.location(self.transaction_of(step))
             raise BadHistory(
                 f"{show(value)} is written to {key} ({location}), but is also its initial value, so a read of it is ambiguous: "
                 "write a different value"
             )
         if canonical(value) == canonical(self.initial) or value == []:
             return
-        is_list = np.isin(self.step_key, self.step_key[np.isin(self.step_kind, (APPEND, READ_LIST))])
+        is_list = np.isin(self.step_key, self.step_key[self.has_kind(APPEND, READ_LIST)])
         is_register = ~is_list
         if is_list.any():  # a key that was only read as null may be an empty list
-            is_register &= np.isin(self.step_key, self.step_key[np.isin(self.step_kind, (WRITE, READ_VALUE))])
+            is_register &= np.isin(self.step_key, self.step_key[self.has_kind(WRITE, READ_VALUE)])
         former_reads = is_register & (self.step_kind == READ_NULL)
         self.step_kind[is_register & has_value & (self.step_kind == READ_VALUE)] = READ_NULL
         self.step_kind[former_reads] = READ_VALUE

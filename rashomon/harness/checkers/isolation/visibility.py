@@ -130,9 +130,7 @@ class Visibility:
         reads = list(zip(*(column.tolist() for column in self._reads), strict=True))
         if (proof := self._prove_directly(reads, writes)) is not None:
             return partial(proof.renumbered, self._graph.nodes)
-        visibility_graph = _VisibilityGraph(
-            self._edges, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget
-        )
+        visibility_graph = _VisibilityGraph(self._graph, self._edges, is_causal)
         forced: dict[tuple[int, int], tuple[int, int, int]] = {}
         """The write orders that reads force.
 
@@ -159,9 +157,7 @@ class Visibility:
     def _prove_cycle(self, edges: Edges, readers: Numbers, missed_steps: Numbers, is_causal: bool) -> IsolationProof:
         """Return a cycle, with the reason for each forced write order on it. `choice` numbers the forced orders from 1."""
         cycle = self._graph.find_cycle(edges, WITHOUT_RW)
-        visibility_graph = _VisibilityGraph(
-            self._edges, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget
-        )
+        visibility_graph = _VisibilityGraph(self._graph, self._edges, is_causal)
         excluded_orders = []
         for edge in cycle:
             if edge.choice:
@@ -178,7 +174,7 @@ class Visibility:
 
     def _last_writes(self) -> _Writes:
         history, members = self._graph.history, self._graph.nodes[: self._graph.transactions]
-        steps = np.flatnonzero(np.isin(history.step_kind, (APPEND, WRITE)) & np.isin(history.step_transaction, members))
+        steps = np.flatnonzero(history.has_kind(APPEND, WRITE) & np.isin(history.step_transaction, members))
         self._budget.reserve(len(steps) * _BYTES_PER_ROW)
         elements = np.where(self._lists.element_of[steps] == NOWHERE, _UNREAD, self._lists.element_of[steps])
         columns = history.step_key[steps], np.searchsorted(members, history.step_transaction[steps]), steps, elements
@@ -211,21 +207,20 @@ class Visibility:
 class _VisibilityGraph:
     """Computes which transactions see which others, from an acyclic set of dependency edges."""
 
-    def __init__(self, edges: Edges, nodes: int, transactions: int, is_causal: bool, budget: Budget) -> None:
+    def __init__(self, graph: Graph, edges: Edges, is_causal: bool) -> None:
         """Nodes with an index of `transactions` or higher are helper nodes. If `is_causal` is true, visibility is
         transitive.
         """
-        self.transactions = transactions
+        nodes, budget = len(graph.nodes), graph.budget
+        self.transactions = graph.transactions
         self._is_causal, self._budget = is_causal, budget
         edges = edges.where(edges.kind != WW)
         budget.reserve((len(edges.source) + nodes) * _BYTES_PER_ROW)
         self._before: list[list[CycleEdge]] = [[] for _ in range(nodes)]
         """The incoming edges of each node."""
-        after: list[list[int]] = [[] for _ in range(nodes)]
         for edge in budget.checking(map(CycleEdge, *(column.tolist() for column in edges))):
             self._before[edge.target].append(edge)
-            after[edge.source].append(edge.target)
-        self._order = topological_order(after, list(map(len, self._before)))
+        self._order = topological_order(edges.successors(nodes))
 
     def latest_writers(self, reads: list[_Read], writes: _Writes) -> Iterator[tuple[_Read, int]]:
         """Yield each read with the other writers of its key that the reader sees.

@@ -30,7 +30,7 @@ class Writers:
         Writes of failed transactions do not count as duplicates.
         """
         _reject_mixed_keys(history)
-        steps = np.flatnonzero((history.step_kind == APPEND) | (history.step_kind == WRITE))
+        steps = np.flatnonzero(history.has_kind(APPEND, WRITE))
         values = history.step_value[steps]
         self._values = np.unique(values)
         codes = self._join(history.step_key[steps], np.searchsorted(self._values, values))
@@ -68,7 +68,7 @@ def _reject_mixed_keys(history: TransactionHistory) -> None:
     if mixed.size:
         key = int(mixed[0])
         (first, second) = sorted(
-            int(np.flatnonzero((history.step_key == key) & np.isin(history.step_kind, kinds))[0])
+            int(np.flatnonzero((history.step_key == key) & history.has_kind(*kinds))[0])
             for kinds in ((APPEND, READ_LIST), (WRITE, READ_VALUE))
         )
         raise BadHistory(
@@ -81,7 +81,7 @@ def _reject_mixed_keys(history: TransactionHistory) -> None:
 
 def _keys_with(history: TransactionHistory, kinds: tuple[int, ...]) -> Flags:
     has_kind = np.zeros(len(history.key_names), np.bool_)
-    has_kind[history.step_key[np.isin(history.step_kind, kinds)]] = True
+    has_kind[history.step_key[history.has_kind(*kinds)]] = True
     return has_kind
 
 
@@ -96,4 +96,4 @@ def _written_twice(history: TransactionHistory, step: int, other_step: int) -> s
 
 
 def _location(history: TransactionHistory, step: int) -> str:
-    return history.location(int(history.step_transaction[step]))
+    return history.location(history.transaction_of(step))

@@ -3,16 +3,34 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.history.operations import HistoryOperation
 
 NEVER_READ: State = ("other",)  # different from the canonical form of every JSON value
 
 """An abstract state that represents every value that no operation reads."""
 
 
-class Abstraction(Model):
+@dataclass(eq=False)
+class ModelVariant(Model):
+    """A model that behaves like another one, except in the methods that a subclass overrides."""
+
+    model: Model
+
+    def initial(self) -> State:
+        return self.model.initial()
+
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
+        return self.model.step(state, operation)
+
+    def pure(self, operation: HistoryOperation) -> bool:
+        return self.model.pure(operation)
+
+
+class Abstraction(ModelVariant):
     """A model that merges several states of another model into one."""
 
     @abstractmethod
@@ -20,7 +38,7 @@ class Abstraction(Model):
         """Return the abstract state for a state of the original model or of an earlier abstraction."""
 
 
-class ModelWithAbstractions(Model):
+class ModelWithAbstractions(ModelVariant):
     """A model specialized to one history. The search switches to its next abstraction as it advances through the history."""
 
     @abstractmethod

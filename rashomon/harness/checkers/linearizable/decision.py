@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from rashomon.harness.history.gc_pause import garbage_collection_paused
@@ -44,6 +44,12 @@ class PartitionResult:
     is_minimal: bool = False
     """Whether `proof` is known to prove the violation and to need all of its operations."""
 
+    def with_operations(self, by_index: Mapping[int, HistoryOperation]) -> PartitionResult:
+        """Return this result for other copies of the same operations."""
+        failing = self.failing_operation
+        proof = [by_index[operation.index] for operation in self.proof]
+        return replace(self, proof=proof, failing_operation=failing and by_index[failing.index])
+
 
 def as_result(decision: Decision) -> PartitionResult | None:
     """Convert the `Decision` of a fast algorithm to a `PartitionResult`. Returns None if the algorithm could not decide."""
@@ -59,10 +65,11 @@ class Undecided(Exception):
 class Contradiction(Exception):
     """Raised by a fast algorithm when a history is not linearizable. `operations` holds the operations that prove this."""
 
-    def __init__(self, reason: str, operations: Iterable[HistoryOperation], is_minimal: bool = False) -> None:
+    def __init__(self, reason: str, operations: Iterable[HistoryOperation]) -> None:
         super().__init__(reason)
         self.operations = list(dict.fromkeys(operations))
-        self.is_minimal = is_minimal
+        self.is_minimal = True
+        """Whether the proof needs no reduction. The register's algorithm, whose proofs do, makes its own `Decision`."""
 
     def decision(self) -> Decision:
         proof = in_call_order(self.operations)

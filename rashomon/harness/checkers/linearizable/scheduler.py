@@ -250,7 +250,7 @@ def _search_in_processes(
                     partition = partition_by_job[job]
                     partition.progress, partition.stopped = job.progress, job.stopped
                     if job.value is not None:
-                        partition.result = _with_own_operations(job.value, partition.operations)
+                        partition.result = job.value.with_operations(indexed(partition.operations))
                     reporter.finished(partition)
             except Stopped as stopped:
                 for partition in _undecided(partitions):
@@ -274,14 +274,3 @@ def _decide_in_process(
     budget: Budget, progress: SearchProgress, operations: list[HistoryOperation], model: Model
 ) -> PartitionResult:
     return decide_by_search(operations, limit_guarded_model(guard_model(model), budget), budget, progress)
-
-
-def _with_own_operations(result: PartitionResult, operations: Sequence[HistoryOperation]) -> PartitionResult:
-    """Replace the copied operations in a worker's result with the corresponding objects of this process."""
-    own = indexed(operations)
-    failing = result.failing_operation
-    return replace(
-        result,
-        proof=[own.get(copy.index, copy) for copy in result.proof],
-        failing_operation=failing and own.get(failing.index, failing),
-    )

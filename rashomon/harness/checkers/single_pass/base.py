@@ -11,13 +11,21 @@ from abc import abstractmethod
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
+from statistics import median
 from typing import Any, ClassVar
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.limits import Budget, Stopped, max_operations
+from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import Disagreement
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.shared.wording import fact, failed_write_seen, format_finding
+from rashomon.harness.checkers.models.shared.wording import (
+    acknowledged,
+    action,
+    fact,
+    failed_write_seen,
+    format_finding,
+)
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import (
@@ -31,7 +39,7 @@ from rashomon.harness.history.operations import (
     precedes,
     successes_of,
 )
-from rashomon.harness.history.values import canonical
+from rashomon.harness.history.values import canonical, show
 
 MAX_FINDINGS = 20
 _MAX_SHOWN = 20
@@ -74,6 +82,8 @@ class SinglePassChecker(Checker):
         self.statistics: dict[str, Any] = dict.fromkeys(self.counters, 0)
         self.history: Sequence[Event] = ()
         """The history that `check` got last."""
+        self.delays: list[float] = []
+        """The seconds until each change that was late became visible, if the checker measures them."""
 
     @abstractmethod
     def check_key(self, history: KeyHistory) -> None:
@@ -123,7 +133,6 @@ class SinglePassChecker(Checker):
         self,
         anomaly: Anomaly,
         sentence: str,
-        history: KeyHistory,
         proof: Sequence[HistoryOperation],
         omission: Omission | None = None,
     ) -> None:
@@ -141,7 +150,7 @@ class SinglePassChecker(Checker):
                 self.name,
                 anomaly,
                 sentence,
-                history.key,
+                proof[0].key,
                 operations,
                 prefix_end=end,
                 minimal=is_complete,
@@ -157,13 +166,34 @@ class SinglePassChecker(Checker):
         for failed in history.failed:
             if failed.f == f and canonical(failed.value) == value and not precedes(read, failed):
                 sentence = failed_write_seen(if_failed, failed, fact(read))
-                self.add_finding("failed write seen", sentence, history, [read, failed])
+                self.add_finding("failed write seen", sentence, [read, failed])
                 return
-        self.add_finding("value from nowhere", format_finding(otherwise, fact(read)), history, [read])
+        self.add_finding("value from nowhere", format_finding(otherwise, fact(read)), [read])
+
+    def add_miss(
+        self, anomaly: Anomaly, headline: str, miss: Disagreement, *sightings: HistoryOperation, conclusion: str = ""
+    ) -> None:
+        """Record that a read missed the value of an acknowledged write. The `sightings` had found it in between."""
+        write, read, value = miss
+        found = (action(sighting, f"found {show(value)}") for sighting in sightings)
+        missed = action(read, f"did not find {show(value)}")
+        sentence = format_finding(headline, acknowledged(write), *found, missed, conclusion)
+        self.add_finding(anomaly, sentence, [write, *sightings, read], miss.omission)
 
     def count(self, name: str, more: int = 1) -> None:
         """Increase the statistic `name` by the given amount."""
-        self.statistics[name] = self.statistics.get(name, 0) + more
+        self.statistics[name] += more
+
+    def describe_counts(self, separator: str, **phrases: str) -> str:
+        """List the given statistics, each with its phrase, unless it is zero."""
+        return separator.join(
+            f"{count} {phrase}" for name, phrase in phrases.items() if (count := self.statistics[name])
+        )
+
+    def summarize_delays(self, name: str) -> str:
+        """Set the statistic `name` to the median and the maximum of the delays, and return the maximum as text."""
+        self.statistics[name] = {"median": round(median(self.delays), 3), "largest": round(max(self.delays), 3)}
+        return f"{max(self.delays):.3f} s"
 
 
 def split_by_key(record: PairedOperations) -> list[KeyHistory]:

@@ -70,6 +70,8 @@ class Core:
 
     The model rejects that operation in each of these states.
     """
+    assumes_owners: bool = False
+    """The value for `Proof.assumes_owners`."""
 
 
 def find_core(

@@ -22,7 +22,7 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
-from rashomon.harness.checkers.linearizable.explain.prefixes import prefix_until, return_of
+from rashomon.harness.checkers.linearizable.explain.prefixes import last_position, prefix_until, return_of
 from rashomon.harness.checkers.linearizable.explain.proof import Proof, prove
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
 from rashomon.harness.checkers.models.model import Model
@@ -73,7 +73,7 @@ class _ViolationSearch:
         self.operations = operations
         self.model = model
         self.budget = budget
-        self.end = max(max(operation.began, return_of(operation)) for operation in operations)
+        self.end = last_position(operations)
         self.weakened: dict[int, HistoryOperation | None] = {}
         """The replacement for each operation that caused a violation found so far, by operation index.
 

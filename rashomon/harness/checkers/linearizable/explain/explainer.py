@@ -112,8 +112,8 @@ class ModelExplainer(Generic[ModelType]):
     # Values: used by `values`.
 
     def values_written(self, operation: HistoryOperation) -> Iterable[Hashable]:
-        """Return the value that the object holds immediately after this operation, or nothing if that is unknown."""
-        return ()
+        """Return the value that this operation stores in the object, or nothing if that is unknown."""
+        return (canonical(operation.value),) if operation.f == self.write_function else ()
 
     def values_seen(self, operation: HistoryOperation) -> Iterable[Hashable]:
         """Return the values that this operation must have observed.
@@ -175,12 +175,12 @@ class ModelExplainer(Generic[ModelType]):
 
     def find_core(
         self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
-    ) -> tuple[Core | None, bool]:
+    ) -> Core | None:
         """Find a core among the operations in `certain`, for a violation that becomes evident at event position `end`.
 
-        Returns the core, or None if none was found, and the value for `Proof.assumes_owners`.
+        Returns None if none was found.
         """
-        return find_core(operations, certain, self.model, budget), False
+        return find_core(operations, certain, self.model, budget)
 
     # Several violations of one key: used by `counterexample`.
 

@@ -92,7 +92,7 @@ def prove(
         return [recorded.get(operation.index, operation) for operation in part if operation.began < end]
 
     history = as_recorded(operations)
-    core, assumes_owners = None, False
+    core = None
     is_named = explainer.is_self_contained(named) and 0 < len(named) <= MAX_REPORTED_OPERATIONS
     try:
         if is_named:
@@ -114,7 +114,7 @@ def prove(
             if operation.type == "ok" and end_of(operation) <= end and operation.index not in recorded
         ]
         certain.sort(key=lambda operation: explainer.rank_candidate(operation, failing, is_named))
-        core, assumes_owners = explainer.find_core(history, certain, end, budget)
+        core = explainer.find_core(history, certain, end, budget)
     except Stopped:
         pass
     if core is None:
@@ -126,7 +126,7 @@ def prove(
         return Proof(concurrent, is_minimal=False)
     shown = with_writers(core.operations, history, model)
     all_writers = with_all_writers(core.operations, history, model) if is_named else []
-    return Proof(shown, core.is_minimal, core.operations, all_writers, assumes_owners, core.possible_states)
+    return Proof(shown, core.is_minimal, core.operations, all_writers, core.assumes_owners, core.possible_states)
 
 
 def _find_conflicting_values(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> set[Hashable]:

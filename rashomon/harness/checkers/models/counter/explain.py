@@ -22,7 +22,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation i
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.counter.model import have_one_sign, nonzero_adds
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.shared.wording import fact, format_finding, timeline
+from rashomon.harness.checkers.models.shared.wording import fact, timeline
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, did, via, what, who
 from rashomon.harness.history.operations import HistoryOperation, end_of, in_call_order, precedes
@@ -59,10 +59,10 @@ class CounterExplainer(ModelExplainer[Model]):
 
     def find_core(
         self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
-    ) -> tuple[Core | None, bool]:
+    ) -> Core | None:
         """In a long history, try the bounds first, because the general search visits every reachable sum."""
         if len(certain) > _MAX_SHORT_HISTORY and (core := _core_from_bounds(operations, certain, budget)):
-            return Core(in_call_order(core), is_minimal=True, possible_states=[]), False
+            return Core(in_call_order(core), is_minimal=True, possible_states=[])
         return super().find_core(operations, certain, end, budget)
 
     def failed_writes_to_suspect(
@@ -117,11 +117,9 @@ def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Expla
         if operation.f == "add" and operation.type == "info" and operation.value > 0
     ]
     repeated = find_explaining(violation, unknown) if unknown else []
-    if not repeated:
-        return explanation
     hints = [f"{what(add)} began at {called(add)} and may have been applied twice." for add in repeated]
-    also_named = (*explanation.also_named, *repeated)
-    return Explanation(explanation.anomaly, format_finding(explanation.sentence, *hints), also_named)
+    explanation.extend(*hints, also_named=repeated)
+    return explanation
 
 
 def _not_a_multiple(observers: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> Explanation | None:
@@ -136,7 +134,7 @@ def _not_a_multiple(observers: Sequence[HistoryOperation], adds: Sequence[Histor
             added = f"Only multiples of {divisor} had been added by then."
             if len(amounts) == 1:
                 added = f"Every add until then had the amount {show(invoked_adds[0].value)}."
-            return Explanation("no such sum", format_finding(_NO_SUCH_SUM, fact(observer, _did), added))
+            return Explanation("no such sum", _NO_SUCH_SUM, fact(observer, _did), added)
     return None
 
 
@@ -156,23 +154,25 @@ def _out_of_bounds(
             before = [] if early is None else [fact(early, _did)]
             if late.result < bounds.lowest:
                 applied = bounds.applied
-                sentence = format_finding(
+                omission = Omission.of(applied[0] if len(applied) == 1 else None, late)
+                return Explanation(
+                    "counter too low",
                     "The counter returned a sum that was too low.",
                     *([*before, *_listed(applied)] or ["No negative amount can have been added."]),
                     fact(late, _did),
                     f"The sum must have been at least {bounds.lowest} by then.",
+                    also_named=applied[:_MAX_LISTED],
+                    omission=omission,
                 )
-                omission = Omission.of(applied[0] if len(applied) == 1 else None, late)
-                return Explanation("counter too low", sentence, tuple(applied[:_MAX_LISTED]), omission=omission)
             if late.result > bounds.highest:
-                sentence = format_finding(
+                return Explanation(
+                    "counter too high",
                     "The counter returned a sum that was too high.",
                     *before,
                     fact(late, _did),
                     _count_of_adds(bounds.possible_increases, late, early is not None, by_sums),
                     f"The sum can have been at most {bounds.highest} by then.",
                 )
-                return Explanation("counter too high", sentence)
     return None
 
 
@@ -233,8 +233,9 @@ def _same_sum_twice(observers: Sequence[HistoryOperation], adds: Sequence[Histor
     """Explain two adds that returned the same sum, which is impossible if all amounts have the same sign."""
     for first, second in combinations(observers if have_one_sign(adds) else [], 2):
         if first.f == second.f == "add" and first.value and second.value and first.result == second.result:
-            sentence = format_finding("Two different adds returned the same sum.", *timeline([first, second], _did))
-            return Explanation("counter too low", sentence)
+            return Explanation(
+                "counter too low", "Two different adds returned the same sum.", *timeline([first, second], _did)
+            )
     return None
 
 
@@ -251,8 +252,7 @@ def _no_adds_fit(violation: Violation) -> Explanation:
     ]
     concurrent_adds = [add for add in adds if not precedes(add, late)][:_MAX_ADDS_NAMED] if not violation.others else []
     others = [*violation.others, *concurrent_adds]
-    sentence = format_finding(_NO_SUCH_SUM, *_listed(others), fact(late, _did))
-    return Explanation("no such sum", sentence, tuple(concurrent_adds))
+    return Explanation("no such sum", _NO_SUCH_SUM, *_listed(others), fact(late, _did), also_named=concurrent_adds)
 
 
 def _did(operation: HistoryOperation) -> str:

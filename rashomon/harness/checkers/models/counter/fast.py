@@ -87,7 +87,7 @@ class _Counter:
             return
         steps, remainder = divmod(operation.result, self.amount)
         if remainder or steps < is_step:
-            raise Contradiction("no number of adds produces that sum", [operation], is_minimal=True)
+            raise Contradiction("no number of adds produces that sum", [operation])
         if is_step:
             self.steps.add_placed(steps, operation)
         else:

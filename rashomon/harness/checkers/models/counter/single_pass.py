@@ -95,7 +95,7 @@ class CounterChecker(SinglePassChecker):
             bound += add.value
             proof.append(add)
         omission = Omission.of(None, read) if low else None
-        self.add_finding("counter too low" if low else "counter too high", sentence, history, proof, omission)
+        self.add_finding("counter too low" if low else "counter too high", sentence, proof, omission)
 
 
 class _Sums:

@@ -243,12 +243,12 @@ class _Appends:
 
     def _impossible_result(self, get: HistoryOperation) -> Contradiction:
         proof = [*self._writers_in(get), get]
-        return Contradiction("no order of the writes produces the value that was read", proof, is_minimal=True)
+        return Contradiction("no order of the writes produces the value that was read", proof)
 
     def _appended_twice(self, append: HistoryOperation, get: HistoryOperation) -> Contradiction:
         gets = in_call_order({self.sighting_by_writer[append][2], get})
         proof = [*self._writers_in(*gets), *gets]
-        return Contradiction("an appended value was read at two different positions", proof, is_minimal=True)
+        return Contradiction("an appended value was read at two different positions", proof)
 
 
 def _text(value: Any) -> _Text | None:

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.linearizable.decision import Contradiction, Undec
 from rashomon.harness.checkers.linearizable.explain.core import Core, find_core
 from rashomon.harness.checkers.linearizable.explain.explainer import Translation
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
-from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import lost_or_stale
+from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import Disagreement
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.scheduler import KeyPartition
 from rashomon.harness.checkers.models.kv.algorithms import ViolationOfRegister
@@ -33,7 +33,6 @@ from rashomon.harness.checkers.models.shared.wording import (
     fact,
     failed_or_rejected,
     failed_write_seen,
-    format_finding,
     invoked,
     timeline,
 )
@@ -60,7 +59,7 @@ class KeyValueExplainer(OneValueExplainer[KeyValue]):
             or _failed_write_seen(violation, late)
             or _from_nowhere(violation, late)
             or _stale(violation, late)
-            or _no_order_gives(violation, late)
+            or Explanation("no order", _NO_ORDER, *timeline(violation.others), fact(late))
         )
 
     def explain_final_state(
@@ -119,8 +118,8 @@ class KeyValueExplainer(OneValueExplainer[KeyValue]):
 
     def find_core(
         self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
-    ) -> tuple[Core | None, bool]:
-        return find_core(operations, certain, with_values_read(self.model, operations), budget), False
+    ) -> Core | None:
+        return find_core(operations, certain, with_values_read(self.model, operations), budget)
 
 
 def _is_register_with_deletes(operations: Sequence[HistoryOperation]) -> bool:
@@ -166,49 +165,21 @@ def explain_lost_append(
                 continue
             if any(_may_have_replaced(operation, early, late) for operation in history):
                 continue
-            explanation = _missing(early, late, history, final_reads)
-            if explanation is None and values_are_unique:
-                explanation = _skipped(early, late, shown, history, final_reads)
-            if explanation is not None:
-                return explanation
+            miss = Disagreement(early, late, early.value)
+            lack = f"{did(late)} {during(late)}, which lacks {show(early.value)}."
+            if early.f == "append" and precedes(early, late):
+                anomaly = _lost_or_stale(miss, history, final_reads, found_newer=False)
+                headline = "A read missed an acknowledged append."
+                return Explanation(anomaly, headline, acknowledged(early), lack, omission=miss.omission)
+            for later in calls_of(shown, "append") if values_are_unique else ():
+                if precedes(early, later) and _contains(late.result, later.value):
+                    is_lost = _lost_or_stale(miss, history, final_reads, found_newer=True) == "lost write"
+                    anomaly = "lost write" if is_lost else "order reversed"
+                    headline = "A read missed an acknowledged write, but contained a later append."
+                    return Explanation(
+                        anomaly, headline, acknowledged(early), invoked(later), lack, omission=miss.omission
+                    )
     return None
-
-
-def _missing(
-    early: HistoryOperation, late: HistoryOperation, history: Sequence[HistoryOperation], final_reads: int | None
-) -> Explanation | None:
-    """Explain a read (`late`) that lacks the value of an append (`early`) that returned before the read was invoked."""
-    if early.f != "append" or not precedes(early, late):
-        return None
-    sentence = format_finding("A read missed an acknowledged append.", acknowledged(early), _read_without(late, early))
-    anomaly = _lost_or_stale(history, early, late, final_reads, found_newer=False)
-    return Explanation(anomaly, sentence, omission=Omission.of(early, late))
-
-
-def _skipped(
-    early: HistoryOperation,
-    late: HistoryOperation,
-    shown: Sequence[HistoryOperation],
-    history: Sequence[HistoryOperation],
-    final_reads: int | None,
-) -> Explanation | None:
-    """Explain a read (`late`) that lacks the value of an append (`early`), but contains the value of a later append."""
-    later_appends = [
-        operation
-        for operation in shown
-        if operation.f == "append" and precedes(early, operation) and _contains(late.result, operation.value)
-    ]
-    if not later_appends:
-        return None
-    (later, *_) = later_appends
-    sentence = format_finding(
-        "A read missed an acknowledged write, but contained a later append.",
-        acknowledged(early),
-        invoked(later),
-        _read_without(late, early),
-    )
-    is_lost = _lost_or_stale(history, early, late, final_reads, found_newer=True) == "lost write"
-    return Explanation("lost write" if is_lost else "order reversed", sentence, omission=Omission.of(early, late))
 
 
 def _may_have_replaced(operation: HistoryOperation, early: HistoryOperation, late: HistoryOperation) -> bool:
@@ -219,13 +190,9 @@ def _may_have_replaced(operation: HistoryOperation, early: HistoryOperation, lat
 
 
 def _lost_or_stale(
-    history: Sequence[HistoryOperation],
-    early: HistoryOperation,
-    late: HistoryOperation,
-    final_reads: int | None,
-    found_newer: bool,
+    miss: Disagreement, history: Sequence[HistoryOperation], final_reads: int | None, found_newer: bool
 ) -> Anomaly:
-    """Classify a value that `late` did not find as a lost write or a stale read.
+    """Classify a value that a read did not find as a lost write or a stale read.
 
     A later operation that overwrote the key may have removed the value legitimately, so the value does not count as
     lost then.
@@ -233,10 +200,10 @@ def _lost_or_stale(
 
     def finds(operation: HistoryOperation) -> bool | None:
         if operation.f == "get":
-            return _contains(operation.result, early.value) if operation.type == "ok" else None
+            return _contains(operation.result, miss.value) if operation.type == "ok" else None
         return None if operation.f == "append" or operation.result is False else True
 
-    return lost_or_stale(history, early, late, finds, "lost write", found_newer, final_reads)
+    return miss.lost_or_stale(history, finds, "lost write", found_newer, final_reads)
 
 
 def _contains(result: object, part: object) -> bool:
@@ -254,12 +221,12 @@ def _appended_twice(violation: Violation) -> Explanation | None:
     occurrences = [(read, *part) for read in reads for part in _all_parts(read, violation.known)]
     for (read, append, start), (other, other_append, other_start) in combinations(occurrences, 2):
         if append is other_append and not _are_equal(read.result[:start], other.result[:other_start]):
-            sentence = format_finding(
+            return Explanation(
+                "appended twice",
                 "A value that was written once was read at two different positions.",
                 *timeline([read, other]),
                 f"The value {show(append.value)} was written only once.",
             )
-            return Explanation("appended twice", sentence)
     return None
 
 
@@ -318,7 +285,9 @@ def _failed_write_seen(violation: Violation, late: HistoryOperation) -> Explanat
     for attempt in attempts:
         if not precedes(late, attempt):
             headline = f"A read returned a value whose write had {failed_or_rejected(attempt)}."
-            return Explanation("failed write seen", failed_write_seen(headline, attempt, fact(late)), (attempt,))
+            return Explanation(
+                "failed write seen", failed_write_seen(headline, attempt, fact(late)), also_named=[attempt]
+            )
     return None
 
 
@@ -328,14 +297,19 @@ def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation |
         return None
 
     def from_nowhere(headline: str, detail: str = "", *also_named: HistoryOperation) -> Explanation:
-        return Explanation("value from nowhere", format_finding(headline, fact(late), detail), also_named)
+        return Explanation("value from nowhere", headline, fact(late), detail, also_named=also_named)
 
     if isinstance(late.result, str | list):
         parts, unmatched_end = _split_result(late, violation.history)
         too_late = next((write for write, _ in parts if precedes(late, write)), None)
         if too_late is not None and unmatched_end == 0:
-            sentence = format_finding("A read returned a value before it was written.", fact(late), invoked(too_late))
-            return Explanation("value from the future", sentence, (too_late,))
+            return Explanation(
+                "value from the future",
+                "A read returned a value before it was written.",
+                fact(late),
+                invoked(too_late),
+                also_named=[too_late],
+            )
         put = next((write for write, start in parts if write.f == "put" and start), None)
         if put is not None and unmatched_end is not None:
             detail = f"The part {show(put.value)} was written by a put, which replaces everything before it."
@@ -357,18 +331,11 @@ def _stale(violation: Violation, late: HistoryOperation) -> Explanation | None:
     (early,) = violation.others
     if not precedes(early, late):
         return None
-    sentence = format_finding(
+    return Explanation(
+        "stale read",
         "A read returned a stale value.",
         fact(early) if early.f == "get" else acknowledged(early),
         fact(late),
         "No other operation can explain the difference.",
+        omission=Omission.of(None if early.f == "get" else early, late),
     )
-    return Explanation("stale read", sentence, omission=Omission.of(None if early.f == "get" else early, late))
-
-
-def _no_order_gives(violation: Violation, late: HistoryOperation) -> Explanation:
-    return Explanation("no order", format_finding(_NO_ORDER, *timeline(violation.others), fact(late)))
-
-
-def _read_without(read: HistoryOperation, write: HistoryOperation) -> str:
-    return f"{did(read)} {during(read)}, which lacks {show(write.value)}."

@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from itertools import pairwise
+from itertools import accumulate, pairwise
 
 from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ, Abstraction, ModelWithAbstractions
 from rashomon.harness.checkers.models.model import Model, State
@@ -64,21 +64,8 @@ class LookaheadModel(ModelWithAbstractions):
         self._values = sorted({text for _, _, text in self._expected})
         replacing = [operation for operation in operations if _replaces_value(operation, model)]
         self._replacing_calls = [operation.began for operation in replacing]
-        ends: list[float] = []
-        for operation in reversed(replacing):
-            assert operation.ended is not None
-            ends.append(min(operation.ended, ends[-1]) if ends else operation.ended)
-        self._replaced_by = [*reversed(ends), NEVER]
+        self._replaced_by = list(accumulate(map(end_of, reversed(replacing)), min, initial=NEVER))[::-1]
         """For each put or delete, the earliest return among that operation and all puts and deletes invoked after it."""
-
-    def initial(self) -> State:
-        return self.model.initial()
-
-    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
-        return self.model.step(state, operation)
-
-    def pure(self, operation: HistoryOperation) -> bool:
-        return self.model.pure(operation)
 
     def abstractions(self) -> Iterator[tuple[int, StateAbstraction]]:
         """Yield each abstraction, together with the position of the first event to which it applies."""
@@ -121,12 +108,6 @@ class StateAbstraction(Abstraction):
         self.model = model
         self._values = values
         self._texts = texts
-
-    def initial(self) -> State:
-        return self.model.initial()
-
-    def pure(self, operation: HistoryOperation) -> bool:
-        return self.model.pure(operation)
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         if state != NEVER_READ:

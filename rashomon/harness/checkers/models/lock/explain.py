@@ -23,7 +23,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import E
 from rashomon.harness.checkers.models.lock.model import ReentrantLock, holder_of
 from rashomon.harness.checkers.models.lock.terms import is_number
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.shared.wording import format_finding, timeline
+from rashomon.harness.checkers.models.shared.wording import timeline
 from rashomon.harness.checkers.text.describe import REENTRANT_LOCK, called, via, what, who
 from rashomon.harness.history.operations import (
     HistoryOperation,
@@ -70,15 +70,13 @@ class LockExplainer(ModelExplainer[Model]):
         if explanation.anomaly != "no order":
             return explanation
         acquires = {operation for release in _releases(violation) for operation in _acquires_of(violation, release)}
-        return (
-            dataclasses.replace(explanation, also_named=tuple(acquires))
-            if len(acquires) <= _MAX_ACQUIRES
-            else explanation
-        )
+        if len(acquires) <= _MAX_ACQUIRES:
+            explanation.also_named = tuple(acquires)
+        return explanation
 
     def find_core(
         self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
-    ) -> tuple[Core | None, bool]:
+    ) -> Core | None:
         """Find the operations that contradict each other, and report whether that needed an assumption about owners.
 
         If owners are unnamed, any process may have released the lock, and a proof can need a hundred operations. A long
@@ -92,7 +90,7 @@ class LockExplainer(ModelExplainer[Model]):
             if decide(before, model, budget).linearizable and not decide(after, model, budget).linearizable:
                 core = find_core(list(owned.values()), [owned[operation] for operation in certain], model, budget)
                 if core is not None and core.is_minimal:
-                    return core, True
+                    return dataclasses.replace(core, assumes_owners=True)
         return super().find_core(operations, certain, end, budget)
 
     def operations_around(
@@ -165,8 +163,12 @@ def _compare_tokens(
     violation: Violation, early: HistoryOperation, late: HistoryOperation, release: HistoryOperation | None
 ) -> Explanation | None:
     if early.result == late.result:
-        sentence = format_finding("The same fencing token was issued twice.", *timeline([early, late], _did))
-        return Explanation("fencing token given twice", sentence, (early, late))
+        return Explanation(
+            "fencing token given twice",
+            "The same fencing token was issued twice.",
+            *timeline([early, late], _did),
+            also_named=[early, late],
+        )
     proof: tuple[HistoryOperation, ...]
     reason = []
     if precedes(early, late):
@@ -182,8 +184,13 @@ def _compare_tokens(
         ]
     else:
         return None
-    sentence = format_finding("A later acquire received a smaller fencing token.", *timeline(proof, _did), *reason)
-    return Explanation("fencing token went back", sentence, proof)
+    return Explanation(
+        "fencing token went back",
+        "A later acquire received a smaller fencing token.",
+        *timeline(proof, _did),
+        *reason,
+        also_named=proof,
+    )
 
 
 def _may_be_released_between(violation: Violation, early: HistoryOperation, late: HistoryOperation) -> bool:
@@ -256,14 +263,15 @@ def _wrong_rejection(violation: Violation) -> Explanation | None:
     if pending:
         more = f" and {len(pending) - 1} more" if len(pending) > 1 else ""
         regardless = f"That is true whatever the outcome of {what(pending[0])} at {called(pending[0])}{more}."
-    sentence = format_finding(
+    return Explanation(
+        "acquire refused wrongly",
         "An acquire was rejected although the lock was free.",
         *timeline([*others, rejected], _did),
         "No client can have held the lock during the rejected acquire.",
         regardless,
         _assumption(violation),
+        also_named=pending[:1],
     )
-    return Explanation("acquire refused wrongly", sentence, tuple(pending[:1]))
 
 
 def _pending_acquires(violation: Violation, rejected: HistoryOperation) -> list[HistoryOperation]:
@@ -283,16 +291,14 @@ def _wrong_release(violation: Violation) -> Explanation | None:
     facts = timeline([*_last_change(violation), release], _did)
     if release.result is False:
         holder = "the lock was held" if release.value is None else "its owner held the lock"
-        return Explanation(
-            "release refused wrongly", format_finding(f"A release was rejected although {holder}.", *facts)
-        )
+        return Explanation("release refused wrongly", f"A release was rejected although {holder}.", *facts)
     if _two_holders(violation) is not None:
         return None
     if release.value is None and not violation.assumes_owners:
         headline = "A release succeeded although the lock was free."
     else:
         headline = "A client released a lock that it did not hold."
-    return Explanation("released without holding", format_finding(headline, *facts))
+    return Explanation("released without holding", headline, *facts)
 
 
 def _owner(operation: HistoryOperation) -> str:
@@ -336,7 +342,7 @@ def _two_holders(violation: Violation) -> Explanation | None:
         else:
             continue
         hint = f"Hint: {REENTRANT_LOCK}" if is_same else ""
-        return Explanation(anomaly, format_finding(headline, *timeline([early, late], _did), *reason, hint))
+        return Explanation(anomaly, headline, *timeline([early, late], _did), *reason, hint)
     return None
 
 

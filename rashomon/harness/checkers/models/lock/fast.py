@@ -154,7 +154,7 @@ class _Lock:
             else:
                 owned = self.successful_by_owner[owner]
                 proof = owned[: owned.index(operation) + 1]
-                raise Contradiction("released without holding", proof[-3:], is_minimal=True)
+                raise Contradiction("released without holding", proof[-3:])
         return holds
 
     def _unused_releases_of(self, hold: _Hold) -> list[HistoryOperation]:
@@ -168,7 +168,7 @@ class _Lock:
         """
         indeterminate = self._unused_releases_of(hold)
         if not indeterminate or indeterminate[-1].began > end_of(next_acquire):
-            raise Contradiction("two holders", [hold.acquire, next_acquire], is_minimal=True)
+            raise Contradiction("two holders", [hold.acquire, next_acquire])
         hold.release = indeterminate.pop()
 
     def _release_all(self, holds: Sequence[_Hold]) -> None:
@@ -210,7 +210,7 @@ class _Lock:
             if greatest is not None and acquire.result <= greatest.result:
                 if not hold.is_certain():
                     raise Undecided("it is uncertain which of two fencing tokens was issued first")
-                raise Contradiction("a later fencing token isn't greater", [acquire, greatest], is_minimal=True)
+                raise Contradiction("a later fencing token isn't greater", [acquire, greatest])
             greatest = acquire
 
     def _windows(self, holds: Sequence[_Hold]) -> tuple[list[int], list[float]]:
@@ -281,14 +281,12 @@ class _Lock:
                 operation for operation in self.indeterminate_acquires if operation.began < end_of(rejected)
             ]
             return Contradiction(
-                "an acquire was rejected although the lock was free",
-                [rejected, *around, *indeterminate[:1]],
-                is_minimal=True,
+                "an acquire was rejected although the lock was free", [rejected, *around, *indeterminate[:1]]
             )
         indeterminate = self.indeterminate_releases.get(canonical(rejected.value), [])
         if indeterminate and indeterminate[-1].began < end_of(rejected):
             return Undecided("an indeterminate release may have freed the lock earlier")
-        return Contradiction("the holder's release was rejected", [rejected, *around], is_minimal=True)
+        return Contradiction("the holder's release was rejected", [rejected, *around])
 
     def _two_holders(self, index: int, since: int, until: float) -> Contradiction:
         """Build the proof that two holds overlap.
@@ -304,7 +302,7 @@ class _Lock:
             proof.add(self.sequence[position - 1 if self.owner_after[position + 1] is None else position])
             if self.owner_after[position + 1] is not None and position + 1 < len(self.sequence):
                 proof.add(self.sequence[position + 1])
-        return Contradiction("two holders", proof, is_minimal=True)
+        return Contradiction("two holders", proof)
 
 
 class LockAlgorithms(ModelAlgorithms[Model]):

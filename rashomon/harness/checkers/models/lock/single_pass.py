@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Sequence
+from functools import partial
+from itertools import accumulate
+from operator import attrgetter
 from typing import NamedTuple
 
 from rashomon.harness.checkers.anomalies import Anomaly
@@ -69,14 +73,13 @@ class LockChecker(SinglePassChecker):
         return super().check(history, options)
 
     def summary(self) -> str:
-        problems = []
-        if self.statistics["two_holders"]:
-            problems.append(f"{self.statistics['two_holders']} while another client held the lock")
-        if self.statistics["acquired_twice"]:
-            problems.append(f"{self.statistics['acquired_twice']} by a client that already held the lock")
-        if self.statistics["tokens_back"]:
-            problems.append(f"{self.statistics['tokens_back']} with a token that did not increase")
-        outcome = " and ".join(problems) or "there were never two holders, and the tokens always increased"
+        problems = self.describe_counts(
+            " and ",
+            two_holders="while another client held the lock",
+            acquired_twice="by a client that already held the lock",
+            tokens_back="with a token that did not increase",
+        )
+        outcome = problems or "there were never two holders, and the tokens always increased"
         return f"{self.statistics['acquired']} acquisitions: {outcome}"
 
     def check_key(self, history: KeyHistory) -> None:
@@ -84,7 +87,7 @@ class LockChecker(SinglePassChecker):
         self.count("acquired", len(acquires))
         self.count("refused", len(history.ok("acquire")) - len(acquires))
         self._find_two_holders(history, acquires)
-        self._check_tokens(history, acquires)
+        self._check_tokens(acquires)
 
     def _find_two_holders(self, history: KeyHistory, acquires: list[HistoryOperation]) -> None:
         releases = unrejected(history.operations, "release")
@@ -97,11 +100,11 @@ class LockChecker(SinglePassChecker):
         longest: _HeldInterval | None = None
         for held in sorted(intervals, key=lambda held: held.begin):
             if longest is not None and held.begin < longest.end:
-                self._add_overlap(history, longest, held)
+                self._add_overlap(longest, held)
             if longest is None or held.end > longest.end:
                 longest = held
 
-    def _add_overlap(self, history: KeyHistory, first: _HeldInterval, second: _HeldInterval) -> None:
+    def _add_overlap(self, first: _HeldInterval, second: _HeldInterval) -> None:
         is_same = holder_of(first.acquire) == holder_of(second.acquire)
         self.count("acquired_twice" if is_same else "two_holders")
         holder = who(first.acquire)
@@ -117,19 +120,15 @@ class LockChecker(SinglePassChecker):
             f"Hint: {REENTRANT_LOCK}" if is_same else "",
         )
         proof = [first.acquire, second.acquire, *([] if first.release is None else [first.release])]
-        self.add_finding("acquired twice" if is_same else "two holders", sentence, history, proof)
+        self.add_finding("acquired twice" if is_same else "two holders", sentence, proof)
 
-    def _check_tokens(self, history: KeyHistory, acquires: list[HistoryOperation]) -> None:
+    def _check_tokens(self, acquires: list[HistoryOperation]) -> None:
         with_token = [acquire for acquire in acquires if is_number(acquire.result)]
         by_return = sorted(with_token, key=end_of)
-        greatest: HistoryOperation | None = None
-        """The acquire with the greatest token among the acquires that returned before the current `acquire` was invoked."""
-        index = 0
+        # Entry `i` has the greatest token among the first `i` acquires that returned.
+        greatest_so_far = [None, *accumulate(by_return, partial(max, key=attrgetter("result")))]
         for acquire in with_token:
-            while index < len(by_return) and precedes(by_return[index], acquire):
-                earlier = by_return[index]
-                greatest = earlier if greatest is None or earlier.result > greatest.result else greatest
-                index += 1
+            greatest = greatest_so_far[bisect_left(by_return, acquire.began, key=end_of)]
             if greatest is not None and acquire.result <= greatest.result:
                 self.count("tokens_back")
                 twice = acquire.result == greatest.result
@@ -141,7 +140,7 @@ class LockChecker(SinglePassChecker):
                     action(acquire, f"acquired the lock with token {acquire.result}"),
                 )
                 anomaly: Anomaly = "fencing token given twice" if twice else "fencing token went back"
-                self.add_finding(anomaly, sentence, history, [greatest, acquire])
+                self.add_finding(anomaly, sentence, [greatest, acquire])
 
 
 def _first_release(acquire: HistoryOperation, releases: list[HistoryOperation]) -> HistoryOperation | None:

@@ -33,7 +33,7 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
         log.steps.assign()
     except Contradiction as contradiction:
         proof = log.with_evidence(contradiction.operations)
-        raise Contradiction(str(contradiction), proof, is_minimal=True) from None
+        raise Contradiction(str(contradiction), proof) from None
     return log.steps.order()
 
 
@@ -67,11 +67,11 @@ class _Log:
         for position, value in enumerate(self.budget.checking(read.result), start=1):
             append = self.appends.get(canonical(value))
             if append is None:
-                raise Contradiction("a value was read that was never appended", [read], is_minimal=True)
+                raise Contradiction("a value was read that was never appended", [read])
             if isinstance(value, list | tuple | dict) or value in (0, 1):
                 self.lookalikes.append(position - 1)
             if append in self.position_by_append:
-                raise Contradiction("a value was read at two positions", [append, read], is_minimal=True)
+                raise Contradiction("a value was read at two positions", [append, read])
             self.position_by_append[append] = position
 
     def _add_read(self, read: HistoryOperation) -> None:
@@ -85,7 +85,7 @@ class _Log:
         if any(
             canonical(read.result[index]) != canonical(longest.result[index]) for index in indexes if index < length
         ):
-            raise Contradiction("two reads differ at the same position", [read, longest], is_minimal=True)
+            raise Contradiction("two reads differ at the same position", [read, longest])
         self.steps.add_observer(length, read)
 
     def place_appends(self) -> None:
@@ -99,13 +99,11 @@ class _Log:
         position_read = self.position_by_append.get(append)
         returned = append.result + 1 if append.type == "ok" and append.result is not None else None
         if returned is not None and returned < 1:
-            raise Contradiction("an append returned a negative position", [append], is_minimal=True)
+            raise Contradiction("an append returned a negative position", [append])
         if returned is not None and position_read is not None and position_read != returned:
             assert self.longest is not None
             raise Contradiction(
-                "a value was read at a different position than its append returned",
-                [append, self.longest],
-                is_minimal=True,
+                "a value was read at a different position than its append returned", [append, self.longest]
             )
         position = position_read or returned
         if position is None:

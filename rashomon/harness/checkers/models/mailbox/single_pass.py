@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
-from statistics import median
 from typing import NamedTuple
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding
-from rashomon.harness.checkers.result import Omission
+from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import Disagreement
+from rashomon.harness.checkers.models.shared.wording import action, format_finding
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
@@ -44,20 +43,14 @@ class MailboxChecker(SinglePassChecker):
     )
     counters = ("sent", "marked", "lost_mail", "late_mail", "from_nowhere", "lagging", "marks_lost")
 
-    def __init__(self) -> None:
-        super().__init__()
-        self._lag_seconds: list[float] = []
-
     def summary(self) -> str:
-        statistics, lags = self.statistics, self._lag_seconds
-        if lags:
-            statistics["lag_seconds"] = {"median": round(median(lags), 3), "largest": round(max(lags), 3)}
-        words = {"lost_mail": "lost", "late_mail": "shown too late", "from_nowhere": "shown as read without a mark"}
-        problems = " and ".join(f"{statistics[name]} {text}" for name, text in words.items() if statistics[name])
-        lost = statistics["marks_lost"]
-        marks = f"of {statistics['marked']} marks, {lost or 'none'} {'was' if lost < 2 else 'were'} lost"
-        lag = f", and others lagged by up to {max(lags):.3f} s" if lags else ""
-        return f"of {statistics['sent']} messages sent, {problems or 'none was lost'}; {marks}{lag}"
+        problems = self.describe_counts(
+            " and ", lost_mail="lost", late_mail="shown too late", from_nowhere="shown as read without a mark"
+        )
+        lost = self.statistics["marks_lost"]
+        marks = f"of {self.statistics['marked']} marks, {lost or 'none'} {'was' if lost < 2 else 'were'} lost"
+        lag = f", and others lagged by up to {self.summarize_delays('lag_seconds')}" if self.delays else ""
+        return f"of {self.statistics['sent']} messages sent, {problems or 'none was lost'}; {marks}{lag}"
 
     def check_key(self, history: KeyHistory) -> None:
         listings = [
@@ -68,14 +61,12 @@ class MailboxChecker(SinglePassChecker):
         successful = [mark for mark in marks if mark.type == "ok" and mark.result is True]
         self.count("sent", len(sends))
         self.count("marked", len(successful))
-        self._find_missing_mail(history, sends, listings)
-        self._find_false_marks(history, marks, listings)
+        self._find_missing_mail(sends, listings)
+        self._find_false_marks(marks, listings)
         for mark in successful:
             self._measure_lag(mark, listings)
 
-    def _find_missing_mail(
-        self, history: KeyHistory, sends: Sequence[HistoryOperation], listings: Sequence[_Listing]
-    ) -> None:
+    def _find_missing_mail(self, sends: Sequence[HistoryOperation], listings: Sequence[_Listing]) -> None:
         for send in sends:
             message = canonical(send.value)
             without = (listing for listing, messages in listings if precedes(send, listing) and message not in messages)
@@ -84,17 +75,10 @@ class MailboxChecker(SinglePassChecker):
                 continue
             shown_later = any(message in messages and end_of(listing) > missing.began for listing, messages in listings)
             self.count("late_mail" if shown_later else "lost_mail")
-            sentence = format_finding(
-                "A message was missing from the mailbox.",
-                acknowledged(send),
-                action(missing, f"did not find {show(send.value)}"),
-            )
             anomaly: Anomaly = "stale read" if shown_later else "lost mail"
-            self.add_finding(anomaly, sentence, history, [send, missing], Omission.of(send, missing))
+            self.add_miss(anomaly, "A message was missing from the mailbox.", Disagreement(send, missing, send.value))
 
-    def _find_false_marks(
-        self, history: KeyHistory, marks: Sequence[HistoryOperation], listings: Sequence[_Listing]
-    ) -> None:
+    def _find_false_marks(self, marks: Sequence[HistoryOperation], listings: Sequence[_Listing]) -> None:
         first_mark = {canonical(mark.value): mark.began for mark in reversed(marks)}
         reported: set[Hashable] = set()
         for listing, _ in listings:
@@ -108,7 +92,7 @@ class MailboxChecker(SinglePassChecker):
                         "A message appeared as read before any client had marked it.",
                         action(listing, f"saw {show(message)} marked as read"),
                     )
-                    self.add_finding("mark from nowhere", sentence, history, [listing])
+                    self.add_finding("mark from nowhere", sentence, [listing])
 
     def _measure_lag(self, mark: HistoryOperation, listings: Sequence[_Listing]) -> None:
         """Measure how long a message still appeared as unread after it was marked."""
@@ -123,4 +107,4 @@ class MailboxChecker(SinglePassChecker):
         if not any(marked for _, marked in later):
             self.count("marks_lost")
             return
-        self._lag_seconds.append((max(listing.call_ns for listing in unread) - (mark.return_ns or 0)) / 1e9)
+        self.delays.append((max(listing.call_ns for listing in unread) - (mark.return_ns or 0)) / 1e9)

@@ -82,7 +82,6 @@ class AtLeastOnce(QueueChecker):
         self,
         anomaly: Anomaly,
         sentence: str,
-        history: KeyHistory,
         proof: Sequence[HistoryOperation],
         omission: Omission | None = None,
     ) -> None:
@@ -91,7 +90,7 @@ class AtLeastOnce(QueueChecker):
             last_ns = max(operation.return_ns or 0 for operation in proof)
             self.irregularities.append(Irregularity(guarantee, first_ns, last_ns))
         else:
-            super().add_finding(anomaly, sentence, history, proof, omission)
+            super().add_finding(anomaly, sentence, proof, omission)
 
     def check_key(self, history: KeyHistory) -> None:
         super().check_key(history)
@@ -102,7 +101,7 @@ class AtLeastOnce(QueueChecker):
                 self.count("from_nowhere")
                 proof = [dequeue, enqueue]
                 sentence = format_finding("A dequeue returned a value before it was enqueued.", *timeline(proof))
-                self.add_finding("value from nowhere", sentence, history, proof)
+                self.add_finding("value from nowhere", sentence, proof)
 
     def _find_lost(self, history: KeyHistory, dequeues: list[HistoryOperation]) -> None:
         drain = Drain(history, self._final_reads)
@@ -122,9 +121,9 @@ class AtLeastOnce(QueueChecker):
                 "add it to `refused`, and otherwise repeat the run"
             )
         else:
-            self._add_loss(history, drain)
+            self._add_loss(drain)
 
-    def _add_loss(self, history: KeyHistory, drain: Drain) -> None:
+    def _add_loss(self, drain: Drain) -> None:
         first, *others = drain.missing
         last = drain.empty_results[-1]
         takers = [*drain.possible_takers, *drain.doubtful_takers]
@@ -134,5 +133,5 @@ class AtLeastOnce(QueueChecker):
             drain.missing, last, len(takers), ", although the queue was drained after all faults were healed"
         )
         self.add_finding(
-            "lost element", sentence, history, [first, last, *others[: len(takers)], *takers], Omission.of(first, last)
+            "lost element", sentence, [first, last, *others[: len(takers)], *takers], Omission.of(first, last)
         )

@@ -18,7 +18,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
-from rashomon.harness.checkers.models.shared.wording import action, fact, format_finding, timeline
+from rashomon.harness.checkers.models.shared.wording import action, fact, timeline
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, did
 from rashomon.harness.history.operations import (
@@ -59,9 +59,6 @@ class QueueExplainer(ModelExplainer[QueueOrStack]):
             or _wrong_order(violation, "first-in, first-out" if self.model.is_fifo else "last-in, first-out")
         )
 
-    def values_written(self, operation: HistoryOperation) -> Iterable[Hashable]:
-        return (canonical(operation.value),) if operation.f == self.model.put else ()
-
     def values_seen(self, operation: HistoryOperation) -> Iterable[Hashable]:
         return self.values_touched(operation) if operation.type == "ok" and operation.f != self.model.put else ()
 
@@ -95,12 +92,12 @@ def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: s
         if len(takers) > len(in_time):
             by_then = " by then" if len(in_time) < len(puts) else ""
             often = "once" if len(in_time) == 1 else f"{len(in_time)} times"
-            sentence = format_finding(
+            return Explanation(
+                "dequeued twice" if put == "enqueue" else "popped twice",
                 f"A value was {_TAKEN[put]} more often than it was {_PUT[put]}.",
                 *timeline(takers[:4]),
                 f"The value was {_PUT[put]} only {often}{by_then}.",
             )
-            return Explanation("dequeued twice" if put == "enqueue" else "popped twice", sentence)
     return None
 
 
@@ -112,15 +109,16 @@ def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put:
     for empty in empties:
         lost = [put for put in puts if precedes(put, empty) and not _takers(violation, put)]
         if len(lost) > _count_indeterminate_takes(violation, empty) or (lost and len(violation.core) == 2):
-            sentence = format_finding(
+            anomaly = _lost_or(violation, lost, put, "empty although it was not")
+            return Explanation(
+                anomaly,
                 headline,
                 fact(lost[0]),
                 action(empty, f"found the {container} empty"),
                 _never_removed(violation, lost[0]),
                 _too_few_indeterminate(violation, lost, empty),
+                omission=Omission.of(lost[0], empty),
             )
-            anomaly = _lost_or(violation, lost, put, "empty although it was not")
-            return Explanation(anomaly, sentence, omission=Omission.of(lost[0], empty))
     for empty in empties[:1]:
         inside = [put for put in puts if not precedes(empty, put)]
         inside = [
@@ -128,14 +126,15 @@ def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put:
             for operation in inside
             if not any(precedes(taker, empty) for taker in _takers(violation, operation))
         ] or puts
-        sentence = format_finding(
+        omission = Omission.of(inside[0] if len(inside) == 1 else None, empty)
+        return Explanation(
+            "empty although it was not",
             headline,
             *timeline(inside[:3]),
             action(empty, f"found the {container} empty"),
             f"The {container} held at least one value throughout that interval.",
+            omission=omission,
         )
-        omission = Omission.of(inside[0] if len(inside) == 1 else None, empty)
-        return Explanation("empty although it was not", sentence, omission=omission)
     return None
 
 
@@ -185,14 +184,14 @@ def _skipped_value(violation: Violation, takes: Sequence[HistoryOperation], put:
                 lost = [first, *(put for put in puts if put is not first and not _takers(violation, put))]
                 facts += [_never_removed(violation, first), _too_few_indeterminate(violation, lost, take)]
                 anomaly = _lost_or(violation, lost, put, "out of order")
-                return Explanation(anomaly, format_finding(headline, *facts), omission=Omission.of(first, take))
+                return Explanation(anomaly, headline, *facts, omission=Omission.of(first, take))
             if all(precedes(take, taker) for taker in takers):
                 (next_taker, *_) = in_call_order(takers)
                 if next_taker in violation.core:
                     facts.append(f"{did(next_taker)} only after {called(next_taker)}.")
                 else:
                     facts.append(f"No client can have removed {skipped} by then.")
-                return Explanation("out of order", format_finding(headline, *facts))
+                return Explanation("out of order", headline, *facts)
     return None
 
 
@@ -244,7 +243,7 @@ def _should_come_first(
 def _wrong_order(violation: Violation, order: str) -> Explanation:
     """List the operations of the proof. This is the fallback when no more specific explanation applies."""
     headline = f"The {violation.model.name} did not return its values in {order} order."
-    return Explanation("out of order", format_finding(headline, *timeline(violation.shown[:6])))
+    return Explanation("out of order", headline, *timeline(violation.shown[:6]))
 
 
 class StackExplainer(QueueExplainer):

@@ -117,7 +117,7 @@ class _Queue(ContainerHistory[_QueuedValue]):
                 index += 1
             if latest is not None and later.take is not None and latest.inside_until > (later.take.ended or 0):
                 proof = latest.operations() | later.operations()
-                raise Contradiction("two values were dequeued in the wrong order", proof, is_minimal=True)
+                raise Contradiction("two values were dequeued in the wrong order", proof)
 
     def _assign_indeterminate_dequeues(self) -> None:
         """Let the indeterminate dequeues remove the remaining values, beginning with those that have a deadline."""
@@ -149,7 +149,7 @@ class _Queue(ContainerHistory[_QueuedValue]):
                     )
                 cover = prove_never_empty(empty, sorted(occupied, key=lambda entry: entry[0]))
                 proof = {empty}.union(*map(InsertedValue.operations, cover))
-                raise Contradiction("the queue was found empty while it held a value", proof, is_minimal=True)
+                raise Contradiction("the queue was found empty while it held a value", proof)
 
 
 def _linearize(

@@ -53,14 +53,10 @@ class QueueChecker(SinglePassChecker):
         return super().check(history, options)
 
     def summary(self) -> str:
-        words = {
-            "lost": "lost",
-            "repeated": "dequeued twice",
-            "from_nowhere": "from nowhere",
-            "reordered": "out of order",
-        }
-        problems = [f"{self.statistics[name]} {text}" for name, text in words.items() if self.statistics[name]]
-        outcome = ", ".join(problems) or "none lost, repeated or out of order"
+        problems = self.describe_counts(
+            ", ", lost="lost", repeated="dequeued twice", from_nowhere="from nowhere", reordered="out of order"
+        )
+        outcome = problems or "none lost, repeated or out of order"
         return (
             f"{self.statistics['enqueued']} values were enqueued and {self.statistics['dequeued']} dequeued: {outcome}"
         )
@@ -72,7 +68,7 @@ class QueueChecker(SinglePassChecker):
         self.count("dequeued", len(dequeues))
         self._find_repeated(history, dequeues, enqueues)
         self._find_lost(history, dequeues)
-        self._find_reordered(history, dequeues, enqueues)
+        self._find_reordered(dequeues, enqueues)
 
     def _find_repeated(self, history: KeyHistory, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
         """Find values that were dequeued too often, or never enqueued."""
@@ -102,7 +98,7 @@ class QueueChecker(SinglePassChecker):
                     fact(dequeue),
                     f"The value was enqueued only {_times(len(possible))}.",
                 )
-                self.add_finding("dequeued twice", sentence, history, [dequeue, *earlier[value], *possible])
+                self.add_finding("dequeued twice", sentence, [dequeue, *earlier[value], *possible])
 
     def _find_lost(self, history: KeyHistory, dequeues: list[HistoryOperation]) -> None:
         """Find acknowledged values that were never dequeued, although the queue was later found empty."""
@@ -143,10 +139,10 @@ class QueueChecker(SinglePassChecker):
         ]
         earlier = [operation for operation in equal if precedes(operation, last)]
         self.add_finding(
-            "lost element", sentence, history, [*shown, last, *earlier, *indeterminate], Omission.of(missed[0], last)
+            "lost element", sentence, [*shown, last, *earlier, *indeterminate], Omission.of(missed[0], last)
         )
 
-    def _find_reordered(self, history: KeyHistory, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
+    def _find_reordered(self, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
         """Find values that were dequeued out of order. Considers only values that were enqueued once and dequeued once."""
         times = Counter(canonical(dequeue.result) for dequeue in dequeues)
         pairs = []
@@ -167,7 +163,7 @@ class QueueChecker(SinglePassChecker):
                 self.count("reordered")
                 proof = [enqueue, later_enqueue, earlier_dequeue, dequeue]
                 sentence = format_finding("A dequeue skipped a value that was enqueued earlier.", *timeline(proof))
-                self.add_finding("out of order", sentence, history, proof)
+                self.add_finding("out of order", sentence, proof)
 
 
 def describe_loss(missing: Sequence[HistoryOperation], empty: HistoryOperation, takers: int, remark: str = "") -> str:

@@ -5,7 +5,6 @@ window that has duplicate values.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms, search_both_ways
@@ -36,10 +35,8 @@ class RegisterAlgorithms(ModelAlgorithms[Register]):
     def decide_by_search(
         self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress
     ) -> PartitionResult:
-        originals = indexed(operations)
         translated = self.model.with_deletes_as_writes(operations)
-        result = decide_windows(translated, originals, self.model.initial(), budget, progress)
-        return replace(result, proof=[originals[operation.index] for operation in result.proof])
+        return decide_windows(translated, indexed(operations), self.model.initial(), budget, progress)
 
 
 def prove_stale_value(operations: Sequence[HistoryOperation], initial: State, budget: Budget) -> PartitionResult | None:
@@ -68,6 +65,5 @@ def decide_windows(
         last_operations = search_last_operations(window.operations, model, budget, progress)
         result = search_both_ways(window.operations, model, budget, progress, last_operations)
         if not result.linearizable:
-            failing = None if result.failing_operation is None else originals[result.failing_operation.index]
-            return PartitionResult(False, "search", result.proof, failing)
+            return PartitionResult(False, "search", result.proof, result.failing_operation).with_operations(originals)
     return PartitionResult(True, "search")

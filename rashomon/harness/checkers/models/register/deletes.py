@@ -10,7 +10,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import E
 from rashomon.harness.checkers.models.model import State
 from rashomon.harness.checkers.models.register import sentences
 from rashomon.harness.checkers.models.register.clusters import is_writer, written_value
-from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, format_finding, invoked
+from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, invoked
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import DELETED_KEY_RETURNED
 from rashomon.harness.history.functions import DELETE, READS
@@ -57,9 +57,13 @@ def explain_resurrection(
         evidence.append(last_other)
     evidence = list(map(original, (*evidence, returned[0])))
     ending = "Every later read returned that value too."
-    sentence = format_finding(DELETED_KEY_RETURNED, *map(_describe, evidence), ending)
     return Explanation(
-        "resurrected key", sentence, tuple(evidence), omission=Omission.of(original(delete), returned[0])
+        "resurrected key",
+        DELETED_KEY_RETURNED,
+        *map(_describe, evidence),
+        ending,
+        also_named=evidence,
+        omission=Omission.of(original(delete), returned[0]),
     )
 
 
@@ -87,8 +91,13 @@ def explain_deleted_value(
         return None
     named = {*map(original, (*sources, *core)), removals[-1]}
     evidence = in_call_order(named)
-    sentence = format_finding("A read returned a value that had already been deleted.", *map(_describe, evidence))
-    return Explanation("stale read", sentence, tuple(evidence), omission=Omission.of(removals[-1], late))
+    return Explanation(
+        "stale read",
+        "A read returned a value that had already been deleted.",
+        *map(_describe, evidence),
+        also_named=evidence,
+        omission=Omission.of(removals[-1], late),
+    )
 
 
 def _describe(operation: HistoryOperation) -> str:

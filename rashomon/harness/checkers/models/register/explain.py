@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Collection, Hashable, Sequence
 
 from msgspec.structs import replace
@@ -39,13 +38,7 @@ class RegisterExplainer(OneValueExplainer[Register]):
             return None
         assert partition.result is not None
         operations = self.model.with_deletes_as_writes(partition.operations)
-        by_index = indexed(operations)
-        failing = partition.result.failing_operation
-        result = dataclasses.replace(
-            partition.result,
-            proof=[by_index[operation.index] for operation in partition.result.proof],
-            failing_operation=failing and by_index[failing.index],
-        )
+        result = partition.result.with_operations(indexed(operations))
         failed = self.model.with_deletes_as_writes(partition.failed)
         return DeletesAsWrites(operations, failed, self.model, result, originals)
 
@@ -65,9 +58,9 @@ class RegisterExplainer(OneValueExplainer[Register]):
 
     def find_core(
         self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
-    ) -> tuple[Core | None, bool]:
+    ) -> Core | None:
         if len(certain) > _INITIAL_WIDTH:
-            return _find_core_of_register(operations, certain, self.model, budget), False
+            return _find_core_of_register(operations, certain, self.model, budget)
         return super().find_core(operations, certain, end, budget)
 
     def operations_around(

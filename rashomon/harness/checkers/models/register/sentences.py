@@ -188,7 +188,7 @@ class _Explainer:
                 ):
                     headline = f"{self._kind(observer)} a value whose write had {failed_or_rejected(attempt)}."
                     sentence = failed_write_seen(headline, self.original(attempt), *self._facts(observer))
-                    return Explanation("failed write seen", sentence, (attempt,))
+                    return Explanation("failed write seen", sentence, also_named=[attempt])
             return self._explain_unwritten(observer)
         return None
 
@@ -203,8 +203,11 @@ class _Explainer:
             return Explanation("value from nowhere", sentence)
         is_cas = observer.f == "cas" and self.original(observer).f == "cas"
         cause = f"Possible cause: {IGNORED_ON_MISSING_KEY}." if is_cas else ""
-        sentence = format_finding(sentence, cause, initial_value_hint(shown, mentions_runs=not is_cas))
-        return Explanation("value from nowhere", sentence, suggests_initial_value=True, ignores_expected_value=is_cas)
+        explanation = Explanation(
+            "value from nowhere", sentence, cause, initial_value_hint(shown, mentions_runs=not is_cas)
+        )
+        explanation.suggests_initial_value, explanation.ignores_expected_value = True, is_cas
+        return explanation
 
     def from_the_future(self) -> Explanation | None:
         """Explain a value that was seen before its write was invoked."""
@@ -220,13 +223,16 @@ class _Explainer:
                 if reader is not None:
                     return self._appended_too_early(observer, witness, first, reader)
                 hint = self._default_value_hint(observer)
-                sentence = format_finding(
+                explanation = Explanation(
+                    "value from the future",
                     f"{self._kind(observer)} a value before it was written.",
                     *self._facts(observer),
                     self._invoked_only(first),
                     hint,
+                    also_named=[first],
                 )
-                return Explanation("value from the future", sentence, (first,), suggests_initial_value=bool(hint))
+                explanation.suggests_initial_value = bool(hint)
+                return explanation
         return None
 
     def _follows_a_write(self, observer: HistoryOperation) -> bool:
@@ -247,16 +253,18 @@ class _Explainer:
         """
         if precedes(reader, writer):
             headline = "A read returned a value before it was written."
-            sentence = format_finding(headline, fact(reader), self._invoked_only(writer))
-            return Explanation("value from the future", sentence, (writer, reader))
-        sentence = format_finding(
+            return Explanation(
+                "value from the future", headline, fact(reader), self._invoked_only(writer), also_named=[writer, reader]
+            )
+        return Explanation(
+            "order reversed",
             "A read returned two writes in the opposite of their real-time order.",
             self._acknowledged(append) if witness is append else self._fact(witness),
             self._invoked_only(writer),
             fact(reader),
             f"In that value, {show(self.original(append).value)} comes after {show(_seen_json(append))}.",
+            also_named=[writer, reader],
         )
-        return Explanation("order reversed", sentence, (writer, reader))
 
     def stale_read_of_repeated_value(self, core: Sequence[HistoryOperation]) -> Explanation | None:
         """Explain a proof of two operations, the later of which saw a stale value. Applies only if that value was
@@ -277,15 +285,16 @@ class _Explainer:
             if operation is not late and operation.began < (late.ended or 0)
         ]
         past = [source for source in sources if precedes(source, early)]
-        sentence = format_finding(
+        omission = Omission.of(self.original(early) if is_writer(early) else None, late)
+        return Explanation(
+            "cas on a stale value" if late.f == "cas" else "stale read",
             self._stale_headline(late),
             self._acknowledged(max(past, key=end_of)) if past else "",
             self._acknowledged(early) if is_writer(early) else self._fact(early),
             *self._facts(late),
             f"No other write of {shown} can have taken effect in between." if past or sources else "",
+            omission=omission,
         )
-        omission = Omission.of(self.original(early) if is_writer(early) else None, late)
-        return Explanation("cas on a stale value" if late.f == "cas" else "stale read", sentence, omission=omission)
 
     def cas_rejected_wrongly(self) -> Explanation | None:
         """Explain a cas that was rejected although the register held its expected value throughout."""
@@ -296,14 +305,14 @@ class _Explainer:
         writer = self.proof_writer_by_value.get(expected)
         shown = show(rejected.value[0])
         observers = [observer for observer in self.observers if observer is not writer]
-        sentence = format_finding(
+        return Explanation(
+            "cas refused wrongly",
             "A compare-and-set was rejected although the expected value was present.",
             f"The initial value was {shown}." if writer is None else self._fact(writer),
             f"{self._what(rejected)} was rejected {during(rejected)}.",
             *timeline(observers, self._did),
             f"The value cannot have been anything other than {shown} during that interval.",
         )
-        return Explanation("cas refused wrongly", sentence)
 
     def two_cas_from_one_value(self) -> Explanation | None:
         """Explain two cas operations that both replaced a value that was written only once."""
@@ -315,7 +324,9 @@ class _Explainer:
             other = first_from.setdefault(value, operation)
             if other is not operation:
                 is_append = self.original(operation).f == "append"
-                sentence = format_finding(
+                anomaly = self._for_appends("two CAS from one value", "two appends behind one value", operation)
+                return Explanation(
+                    anomaly,
                     "Two appends both directly followed the same value."
                     if is_append
                     else "Two compare-and-sets both replaced the same value.",
@@ -323,8 +334,6 @@ class _Explainer:
                     *self._facts(operation),
                     f"Both directly followed the value {show(operation.value[0])}, which was present only once.",
                 )
-                anomaly = self._for_appends("two CAS from one value", "two appends behind one value", operation)
-                return Explanation(anomaly, sentence)
         return None
 
     def cas_cycle(self) -> Explanation | None:
@@ -344,13 +353,14 @@ class _Explainer:
     def _explain_cycle(self, cycle: Sequence[HistoryOperation]) -> Explanation:
         # An indeterminate cas in the cycle took effect too, because the next cas replaced its value.
         known = None if any(operation.type == "ok" for operation in cycle) else self._witness_of(cycle[0])
-        sentence = format_finding(
+        return Explanation(
+            "cas in a circle",
             "Compare-and-sets replaced each other's values in a cycle.",
             *timeline(cycle, self._did),
             "" if known is None else f"These operations took effect, because {self._fact(known)}",
             f"Each of them requires {'the other' if len(cycle) == 2 else 'another of them'} to have come first.",
+            also_named=cycle if known is None else (*cycle, known),
         )
-        return Explanation("cas in a circle", sentence, tuple(cycle) if known is None else (*cycle, known))
 
     def _for_appends(self, of_cas: Anomaly, of_append: Anomaly, operation: HistoryOperation) -> Anomaly:
         """Return the anomaly `of_append` if the operation is an append that was translated to a cas, and `of_cas`
@@ -471,8 +481,15 @@ class _Explainer:
             headline = (
                 "An acknowledged write was lost." if writer.type == "ok" else "A write that had taken effect was lost."
             )
-        sentence = format_finding(headline, *before, *self._facts(late), *after, reason)
-        return Explanation(anomaly, sentence, omission=Omission.of(self.original(writer), late))
+        return Explanation(
+            anomaly,
+            headline,
+            *before,
+            *self._facts(late),
+            *after,
+            reason,
+            omission=Omission.of(self.original(writer), late),
+        )
 
     def _replaced(self, older_writer: HistoryOperation, writer: HistoryOperation) -> bool:
         return writer.f == "cas" and observed_values(writer)[0] == written_value(older_writer)
@@ -580,19 +597,19 @@ class _Explainer:
         derived = ""
         if old not in (*observed_values(first), *([written_value(first)] if is_writer(first) else [])):
             derived = f"The value {value} was derived from an earlier value by compare-and-set or append."
-        sentence = format_finding(
+        return Explanation(
+            "order reversed",
             "Clients observed two values in contradictory orders.",
             *timeline([early, late, first, second], self._did),
             derived,
             f"This requires {value} to come both before and after {other_value}.",
         )
-        return Explanation("order reversed", sentence)
 
     def no_order(self) -> Explanation:
         """List the operations of the proof. This is the fallback when no more specific explanation applies."""
         more = f"Operations that are not listed: {len(self.proof) - 6}." if len(self.proof) > 6 else ""
         headline = "No order of these operations explains their results."
-        return Explanation("no order", format_finding(headline, *timeline(self.proof[:6], self._did), more))
+        return Explanation("no order", headline, *timeline(self.proof[:6], self._did), more)
 
 
 def _sees(operation: HistoryOperation, value: Hashable) -> bool:

@@ -23,7 +23,6 @@ from rashomon.harness.checkers.models.shared.wording import (
     fact,
     failed_or_rejected,
     failed_write_seen,
-    format_finding,
     in_order,
     timeline,
 )
@@ -78,12 +77,12 @@ def _too_low(violation: Violation, model: Revisions) -> Explanation | None:
     operation = violation.last
     if revision_of(operation) >= model.first_revision + is_change(operation):
         return None
-    sentence = format_finding(
+    return Explanation(
+        "revision went back",
         "The store returned a revision that was too low, given its initial revision.",
         f"The store was at revision {model.first_revision} when the history began.",
         fact(operation, _describe),
     )
-    return Explanation("revision went back", sentence)
 
 
 def _missing_revision(violation: Violation, model: Revisions) -> Explanation | None:
@@ -112,7 +111,7 @@ def _missing_revision(violation: Violation, model: Revisions) -> Explanation | N
         ]
     if model.first_revision + 1 not in created:
         reasons.append(f"This assumes that the store started at revision {model.first_revision}.")
-    return Explanation("revision missing", format_finding(_REVISION_SKIPPED, fact(operation, _describe), *reasons))
+    return Explanation("revision missing", _REVISION_SKIPPED, fact(operation, _describe), *reasons)
 
 
 def _went_back(violation: Violation) -> Explanation | None:
@@ -120,16 +119,16 @@ def _went_back(violation: Violation) -> Explanation | None:
     for early, late in permutations(violation.core, 2):
         if precedes(early, late) and revision_of(early) > revision_of(late) - is_change(late):
             headline = "The store returned a revision that was too low, given an earlier response."
-            sentence = format_finding(headline, *timeline([early, late], _describe))
-            return Explanation("revision went back", sentence)
+            return Explanation("revision went back", headline, *timeline([early, late], _describe))
     return None
 
 
 def _given_twice(violation: Violation) -> Explanation | None:
     for first, second in permutations(violation.core, 2):
         if is_change(first) and is_change(second) and revision_of(first) == revision_of(second):
-            sentence = format_finding("Two changes received the same revision.", *timeline([first, second], _describe))
-            return Explanation("revision given twice", sentence)
+            return Explanation(
+                "revision given twice", "Two changes received the same revision.", *timeline([first, second], _describe)
+            )
     return None
 
 
@@ -142,19 +141,22 @@ def _unwritten_value(violation: Violation) -> Explanation | None:
         writers = [other for other in violation.history if _may_put(other, key) and written(other) == canonical(value)]
         seen = f"{_describe(operation, key)} {during(operation)}."
         if not writers:
-            unwritten = Explanation("value from nowhere", format_finding(_DISAGREEMENTS["value from nowhere"], seen))
+            unwritten = Explanation("value from nowhere", _DISAGREEMENTS["value from nowhere"], seen)
             return _failed_write_seen(violation, operation, key, canonical(value)) or unwritten
         first = min(writers, key=begin_of)
         if precedes(operation, first):
             began = f"{who(first)} did not begin to put {single_line(key)} = {show(value)}{via(first)} until {called(first)}."
-            sentence = format_finding("A read returned a value before it was written.", seen, began)
-            return Explanation("value from the future", sentence, (first,))
+            return Explanation(
+                "value from the future",
+                "A read returned a value before it was written.",
+                seen,
+                began,
+                also_named=[first],
+            )
         if len(writers) == 1 and first.type == "ok" and revision_of(first) != modified:
             headline = "A read returned a value with a different revision than its write had received."
             return Explanation(
-                "no order",
-                format_finding(headline, *in_order((first, fact(first, _describe)), (operation, seen))),
-                (first,),
+                "no order", headline, *in_order((first, fact(first, _describe)), (operation, seen)), also_named=[first]
             )
     return None
 
@@ -166,7 +168,7 @@ def _failed_write_seen(violation: Violation, read: HistoryOperation, key: str, v
         if is_put and written(attempt) == value and not precedes(read, attempt):
             headline = f"A read returned a value whose write had {failed_or_rejected(attempt)}."
             sentence = failed_write_seen(headline, attempt, f"{_describe(read, key)} {during(read)}.")
-            return Explanation("failed write seen", sentence, (attempt,))
+            return Explanation("failed write seen", sentence, also_named=[attempt])
     return None
 
 
@@ -197,7 +199,7 @@ def _disagreement(violation: Violation) -> Explanation | None:
         ]
         is_missed = anomaly not in ("value changed", "value from nowhere")
         omission = Omission.of(first if is_change(first) else None, second) if is_missed else None
-        return Explanation(anomaly, format_finding(headline, *in_order(*facts)), omission=omission)
+        return Explanation(anomaly, headline, *in_order(*facts), omission=omission)
     return None
 
 
@@ -253,14 +255,12 @@ def _too_few_changes(violation: Violation, model: Revisions) -> Explanation | No
         f"revision {missing[0]}" if len(missing) == 1 else f"the {len(missing)} missing revisions up to {missing[-1]}"
     )
     reason = f"Given these responses, no operation can have created {which}."
-    return Explanation(
-        "revision missing", format_finding(_REVISION_SKIPPED, *timeline(violation.core, _describe), reason)
-    )
+    return Explanation("revision missing", _REVISION_SKIPPED, *timeline(violation.core, _describe), reason)
 
 
 def _no_order(violation: Violation) -> Explanation:
     headline = "No order of these operations explains their results."
-    return Explanation("no order", format_finding(headline, *timeline(violation.core, _describe)))
+    return Explanation("no order", headline, *timeline(violation.core, _describe))
 
 
 def _created_revisions(violation: Violation) -> set[int]:

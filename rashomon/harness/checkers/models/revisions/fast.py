@@ -194,7 +194,7 @@ class _ObservedRevisions:
         """
         end = (max(map(end_of, operations)), len(operations))
         if self.contradiction is None or end < self._end_of_contradiction:
-            self.contradiction = Contradiction(reason, operations, is_minimal=True)
+            self.contradiction = Contradiction(reason, operations)
             self._end_of_contradiction = end
 
     def claims(self, operation: HistoryOperation) -> Iterator[tuple[str, Hashable, int]]:
@@ -445,9 +445,7 @@ class _Matching:
             else:
                 self._left_out.remove(operation)
         if proof:
-            raise Contradiction(
-                "there are too few indeterminate changes to explain the missing revisions", proof, is_minimal=True
-            )
+            raise Contradiction("there are too few indeterminate changes to explain the missing revisions", proof)
 
     def _find_proof(self) -> list[HistoryOperation]:
         history = self._history

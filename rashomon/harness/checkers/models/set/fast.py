@@ -24,18 +24,15 @@ from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
-from rashomon.harness.history.operations import HistoryOperation, calls_of, end_of, in_call_order
+from rashomon.harness.history.operations import HistoryOperation, calls_of, end_of, grouped, in_call_order
 from rashomon.harness.history.values import canonical, show
 
 
 def split_by_element(operations: Sequence[HistoryOperation]) -> list[list[HistoryOperation]] | None:
     """Group the operations by element. Returns None if the history has a read of the whole set."""
-    elements: dict[Hashable, list[HistoryOperation]] = {}
-    for operation in operations:
-        if operation.f == "read":
-            return None
-        elements.setdefault(canonical(operation.value), []).append(operation)
-    return list(elements.values())
+    if any(operation.f == "read" for operation in operations):
+        return None
+    return list(grouped(operations, lambda operation: canonical(operation.value)).values())
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
@@ -97,14 +94,12 @@ class _GrowingSet:
             for element in elements - seen:
                 add = self.adds.get(element)
                 if add is None:
-                    raise Contradiction("an element was read that was never added", [read], is_minimal=True)
+                    raise Contradiction("an element was read that was never added", [read])
                 unseen.discard(element)
                 if add.began > earliest:
                     earliest, last_called = add.began, add
             if previous is not None and not seen <= elements:
-                raise Contradiction(
-                    "neither read includes the other", self._with_adds([previous, read]), is_minimal=True
-                )
+                raise Contradiction("neither read includes the other", self._with_adds([previous, read]))
             while unseen_by_return and canonical(unseen_by_return[-1].value) not in unseen:
                 unseen_by_return.pop()
             if read.began > earliest:
@@ -112,7 +107,7 @@ class _GrowingSet:
             for early in (read, *unseen_by_return[-1:]):
                 if end_of(early) < earliest and last_called is not None:
                     proof = self._with_adds(calls_of((early, last_called), "read") or [read])
-                    raise Contradiction("an earlier operation saw more", {*proof, early}, is_minimal=True)
+                    raise Contradiction("an earlier operation saw more", {*proof, early})
             seen, previous = elements, read
 
     def order(self) -> list[HistoryOperation]:

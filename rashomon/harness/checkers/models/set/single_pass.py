@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 from dataclasses import dataclass, field
-from statistics import median
 
 from rashomon.harness.checkers.checker import CheckerTraits
+from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import Disagreement
 from rashomon.harness.checkers.models.shared.wording import (
     acknowledged,
     action,
@@ -14,7 +14,7 @@ from rashomon.harness.checkers.models.shared.wording import (
 )
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
-from rashomon.harness.history.operations import HistoryOperation, begin_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, begin_of, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 
@@ -63,22 +63,13 @@ class SetChecker(SinglePassChecker):
     traits = CheckerTraits(unreadable_workloads=("register", "causal", "lin-kv", "write-once", "counter"))
     counters = ("added", "seen", "never_looked_for", "lost", "resurrected", "from_nowhere", "stale")
 
-    def __init__(self) -> None:
-        super().__init__()
-        self._stale_seconds: list[float] = []
-
     def summary(self) -> str:
-        statistics, stale = self.statistics, self._stale_seconds
-        if stale:
-            statistics["stale_seconds"] = {"median": round(median(stale), 3), "largest": round(max(stale), 3)}
-        problems = ", ".join(
-            f"{statistics[name]} {name.replace('_', ' ')}"
-            for name in ("lost", "resurrected", "from_nowhere")
-            if statistics[name]
-        )
-        reads = "1 read was" if statistics["stale"] == 1 else f"{statistics['stale']} reads were"
-        late = f"; {reads} stale, the worst by at least {max(stale):.3f} s" if stale else ""
-        return f"{statistics['added']} elements were added: {problems or 'none was lost or resurrected'}{late}"
+        problems = self.describe_counts(", ", lost="lost", resurrected="resurrected", from_nowhere="from nowhere")
+        summary = f"{self.statistics['added']} elements were added: {problems or 'none was lost or resurrected'}"
+        if not self.delays:
+            return summary
+        reads = "1 read was" if self.statistics["stale"] == 1 else f"{self.statistics['stale']} reads were"
+        return f"{summary}; {reads} stale, the worst by at least {self.summarize_delays('stale_seconds')}"
 
     def check_key(self, history: KeyHistory) -> None:
         for value, element in _elements(history).items():
@@ -95,33 +86,32 @@ class SetChecker(SinglePassChecker):
                 )
             elif len(element.adds) == 1 and element.adds[0].type == "ok":
                 if element.removes:
-                    self._check_removed(history, element, element.adds[0])
+                    self._check_removed(element, element.adds[0])
                 else:
-                    self._check_present(history, element, element.adds[0])
+                    self._check_present(element, element.adds[0])
 
-    def _check_present(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
+    def _check_present(self, element: _ElementHistory, add: HistoryOperation) -> None:
         """Check an element that was added once, successfully, and never removed."""
         missed_by = [read for read in element.missed_by if precedes(add, read)]
         if not missed_by:
             self.count("never_looked_for", not any(precedes(add, read) for read in element.found_by))
             return
         last = max(missed_by, key=begin_of)
-        if any(read.ended is not None and read.ended > last.began for read in element.found_by):
+        if any(end_of(read) > last.began for read in element.found_by):
             self.count("stale", len(missed_by))
-            self._stale_seconds.append((last.call_ns - (add.return_ns or 0)) / 1e9)
+            self.delays.append((last.call_ns - (add.return_ns or 0)) / 1e9)
             return
         self.count("lost")
         seen_before = [read for read in element.found_by if precedes(read, last)][-1:]
-        sentence = format_finding(
+        self.add_miss(
+            "lost element",
             "An acknowledged element was lost from the set.",
-            acknowledged(add),
-            *(action(read, f"found {show(add.value)}") for read in seen_before),
-            action(last, f"did not find {show(add.value)}"),
-            "The element was never removed, and no later read found it.",
+            Disagreement(add, last, add.value),
+            *seen_before,
+            conclusion="The element was never removed, and no later read found it.",
         )
-        self.add_finding("lost element", sentence, history, [add, *seen_before, last], Omission.of(add, last))
 
-    def _check_removed(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
+    def _check_removed(self, element: _ElementHistory, add: HistoryOperation) -> None:
         """Check that no read finds an element after its removal. The element must have been added only once."""
         for remove in element.removes:
             if remove.type != "ok" or remove.result is False or not precedes(add, remove):
@@ -135,9 +125,7 @@ class SetChecker(SinglePassChecker):
                     action(read, f"found {show(remove.value)}"),
                     "The element was not added again.",
                 )
-                self.add_finding(
-                    "resurrected element", sentence, history, [add, remove, read], Omission.of(remove, read)
-                )
+                self.add_finding("resurrected element", sentence, [add, remove, read], Omission.of(remove, read))
                 return
 
 

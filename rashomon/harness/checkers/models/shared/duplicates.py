@@ -41,6 +41,7 @@ from msgspec.structs import replace
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import algorithms_of
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
+from rashomon.harness.checkers.linearizable.explain.prefixes import last_position
 from rashomon.harness.checkers.linearizable.search import SearchResult, Turns
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
 from rashomon.harness.history.operations import HistoryOperation, end_of, indexed, precedes
@@ -125,7 +126,7 @@ class _TakerMatching:
         self.decide, self.linearize = fast.decide, fast.linearize
         self.is_queue = model.is_fifo
         self.put = model.put
-        self.end = 1 + max((max(operation.began, operation.ended or 0) for operation in operations), default=0)
+        self.end = 1 + last_position(operations)
         self.takers: list[_Taker] = []
         """All takers, ordered by return. Only the choices of earlier takers can eliminate an option."""
         self.number_by_index: dict[int, int] = {}

@@ -15,6 +15,8 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
+from functools import partial
+from itertools import accumulate
 from operator import itemgetter
 from typing import TypeVar
 
@@ -61,8 +63,4 @@ def prove_never_empty(operation: HistoryOperation, occupied: Sequence[tuple[floa
 
 def suffix_minima(entries: Sequence[tuple[float, _T]]) -> list[tuple[float, _T]]:
     """For each index i, return the entry of `entries[i:]` with the smallest first item."""
-    minima: list[tuple[float, _T]] = []
-    for entry in reversed(entries):
-        minima.append(entry if not minima or entry[0] < minima[-1][0] else minima[-1])
-    minima.reverse()
-    return minima
+    return list(accumulate(reversed(entries), partial(min, key=itemgetter(0))))[::-1]

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ
+from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ, ModelVariant
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any
 from rashomon.harness.checkers.models.kv.merged_states import StateAbstraction, with_values_read
 from rashomon.harness.checkers.models.model import Model, State
@@ -104,13 +104,12 @@ def _from_any_state(operations: Sequence[HistoryOperation], model: Model) -> Mod
 
 
 @dataclass
-class _FromAnyState(Model):
+class _FromAnyState(ModelVariant):
     """Wraps a model whose initial state is unknown. The artificial operation `begin` leads to every candidate state."""
 
     name = "from any state"
     functions = {}
 
-    model: Model
     states: list[State]
 
     def initial(self) -> State:

@@ -70,16 +70,14 @@ class MonotonicSteps:
         """Add an operation that is known to be this step. Raises `Contradiction` if another operation already is."""
         other = self._placed.setdefault(step, operation)
         if other is not operation:
-            raise Contradiction(
-                "two operations both claim to have made the same state change", [other, operation], is_minimal=True
-            )
+            raise Contradiction("two operations both claim to have made the same state change", [other, operation])
 
     def assign(self) -> None:
         """Assign an operation to each step. Raises `Contradiction` if that is impossible, and may raise `Stopped`."""
         placed = self._placed
         last = max(max(placed, default=0), max(self._seen_done, default=0))
         if last > len(placed) + len(self.unplaced) + _MAX_MISSING_STEPS:
-            raise Contradiction("too few steps", [placed.get(last) or self._seen_done[last]], is_minimal=True)
+            raise Contradiction("too few steps", [placed.get(last) or self._seen_done[last]])
         ends: list[HistoryOperation | None] = [None] * (last + 2)
         """For each step, the operation whose return ends the step's window."""
         for step in range(last, 0, -1):
@@ -94,9 +92,7 @@ class MonotonicSteps:
             begin = _last_called(_last_called(begin, self._seen_undone.get(step)), placed.get(step))
             end = ends[step]
             if end is not None and begin is not None and end_of(end) < begin.began:
-                raise Contradiction(
-                    "an operation saw a state change, but a later operation did not", [end, begin], is_minimal=True
-                )
+                raise Contradiction("an operation saw a state change, but a later operation did not", [end, begin])
             while waiting and waiting[-1].began < end_of(end):
                 operation = waiting.pop()
                 heappush(called, (end_of(operation), operation.began, operation))
@@ -104,7 +100,7 @@ class MonotonicSteps:
             if chosen is None:
                 if not called:
                     assert end is not None
-                    raise Contradiction("too few steps", [end], is_minimal=True)
+                    raise Contradiction("too few steps", [end])
                 chosen = heappop(called)[2]
             self._assign(chosen, begin, step, ends)
         # The remaining operations come after the last known step, and after all observers.
@@ -147,7 +143,7 @@ class MonotonicSteps:
         end = ends[earlier_step] if earlier_step else None
         observers = [begin] if end is None else [end, begin]
         shown = done if len(done) <= _MAX_STEPS_IN_PROOF else done[:1]
-        return Contradiction("too many steps", [*observers, *shown], is_minimal=True)
+        return Contradiction("too many steps", [*observers, *shown])
 
     def order(self, anywhere: Sequence[HistoryOperation] = ()) -> list[HistoryOperation]:
         """Return a linearization. Call `assign` first. The operations in `anywhere` have no constraints, and take

@@ -61,7 +61,7 @@ class ContainerHistory(Generic[_Value]):
             value = values.get(canonical(take.result))
             if value is None or value.take is not None or precedes(take, value.put):
                 proof = [take] if value is None else [*value.operations(), take]
-                raise Contradiction("a value was removed that was not there", proof, is_minimal=True)
+                raise Contradiction("a value was removed that was not there", proof)
             value.take = take
         self.values = [value for value in values.values() if value.put.ended is not None or value.take is not None]
         """The values whose put has taken effect."""
@@ -95,8 +95,6 @@ class ContainerHistory(Generic[_Value]):
             proof.update(evidence, [value.put])
             if ordinal >= len(takes) or takes[ordinal].began > deadline:
                 proof.update(take for take in takes if take.began < deadline)
-                raise Contradiction(
-                    "a value should have been removed, but no take can have done so", proof, is_minimal=True
-                )
+                raise Contradiction("a value should have been removed, but no take can have done so", proof)
             assigned[value] = takes[ordinal]
         return assigned

@@ -17,6 +17,7 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 
 from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.abstraction import ModelVariant
 from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms, search_both_ways
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any
 from rashomon.harness.checkers.models.model import Model, State
@@ -46,18 +47,14 @@ def search_sequence(operations: Sequence[HistoryOperation], model: Model, budget
 
 
 @dataclass
-class _BeginningWith(Model):
+class _BeginningWith(ModelVariant):
     """Restricts a model to states that agree with the prefix `seen`, and sorts the values after it to merge equivalent
     states.
 
     The model's states must be tuples that grow by at most one value per step.
     """
 
-    model: Model
     seen: tuple[Hashable, ...]
-
-    def initial(self) -> State:
-        return self.model.initial()
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         states = self.model.step(state, operation)
@@ -71,6 +68,3 @@ class _BeginningWith(Model):
             return states if after[-1] == self.seen[len(after) - 1] else "a read has a different value at this position"
         index = bisect(after, repr(after[-1]), length, len(after) - 1, key=repr)
         return [(*after[:index], after[-1], *after[index:-1])]
-
-    def pure(self, operation: HistoryOperation) -> bool:
-        return self.model.pure(operation)

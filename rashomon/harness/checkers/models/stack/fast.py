@@ -33,6 +33,7 @@ from collections.abc import Sequence
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
+from rashomon.harness.checkers.linearizable.explain.prefixes import last_position
 from rashomon.harness.checkers.models.shared.emptiness import first_empty_events, prove_never_empty
 from rashomon.harness.checkers.models.shared.removals import ContainerHistory, InsertedValue
 from rashomon.harness.checkers.models.stack.nesting import EMPTY, Lifetime, LinearizationPoint, nest
@@ -68,7 +69,7 @@ class _Stack(ContainerHistory[InsertedValue]):
 
     def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
         super().__init__(operations, "push", InsertedValue, budget)
-        self.end = 1 + max((max(operation.began, operation.ended or 0) for operation in operations), default=0)
+        self.end = 1 + last_position(operations)
 
     def linearize(self, values: Sequence[InsertedValue]) -> list[HistoryOperation]:
         """Return a linearization, assuming that values without a pop stay on the stack. Raises `Contradiction` if there
@@ -122,7 +123,7 @@ class _Stack(ContainerHistory[InsertedValue]):
     def _never_empty(self, empty: HistoryOperation, cover: Sequence[InsertedValue]) -> Contradiction:
         indeterminate = set() if len(cover) == 1 and cover[0].take is None else self._indeterminate_pops_of(cover)
         proof = {empty}.union(*map(InsertedValue.operations, cover)) | indeterminate
-        return Contradiction("the stack was found empty while it held a value", proof, is_minimal=True)
+        return Contradiction("the stack was found empty while it held a value", proof)
 
     def _indeterminate_pops_of(self, values: Sequence[InsertedValue]) -> set[HistoryOperation]:
         """Return all indeterminate pops if any of these values may have been removed by one, and otherwise an empty set."""
@@ -143,11 +144,11 @@ class _Stack(ContainerHistory[InsertedValue]):
             if value.take is None or end_of(lower.take) < value.take.began:
                 indeterminate = self._indeterminate_pops_of([value]) if value.take is None else set()
                 proof = value.operations() | lower.operations() | indeterminate
-                return Contradiction("a value was popped from below another one", proof, is_minimal=True)
+                return Contradiction("a value was popped from below another one", proof)
         if len(stuck) <= _MAX_VALUES_TO_MINIMIZE:
             crossing = [value_by_lifetime[lifetime] for lifetime in self._minimized(stuck)]
         proof = set().union(*map(InsertedValue.operations, crossing)) | self._indeterminate_pops_of(crossing)
-        return Contradiction("values that don't nest", proof, is_minimal=True)
+        return Contradiction("values that don't nest", proof)
 
     def _minimized(self, stuck: Sequence[Lifetime]) -> list[Lifetime]:
         """Remove lifetimes one by one, as long as the others still cannot be nested."""

@@ -34,6 +34,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from rashomon.harness.checkers.limits import Budget
 
@@ -50,38 +51,26 @@ popped at once.
 """
 
 
+@dataclass(slots=True, eq=False)
 class Lifetime:
-    """The intervals of a value's push and pop, and the linearization points that `nest` chooses for them."""
+    """The intervals of a value's push and pop, and the linearization points that `nest` chooses for them.
 
-    __slots__ = (
-        "can_be_popped_last",
-        "can_be_pushed_first",
-        "first_end",
-        "last_end",
-        "pop",
-        "pop_call",
-        "pop_return",
-        "push",
-        "push_call",
-        "push_return",
-    )
+    The intervals consist of event positions. If the value is never popped, `pop_call` is after all events, and
+    `pop_return` is infinite.
+    """
 
-    def __init__(self, push_call: int, push_return: float, pop_call: float, pop_return: float) -> None:
-        """All arguments are event positions. If the value is never popped, `pop_call` is after all events, and
-        `pop_return` is infinite.
-        """
-        self.push_call = push_call
-        self.push_return = push_return
-        self.pop_call = pop_call
-        self.pop_return = pop_return
-        self.push: LinearizationPoint = (0, 0, 0)
-        self.pop: LinearizationPoint = (0, 0, 0)
-        self.first_end = self.last_end = 0
-        """The indexes of the start and the end of the value's certain interval, in the sorted list of endpoints in
-        `_Nesting`.
-        """
-        self.can_be_pushed_first = self.can_be_popped_last = False
-        """Whether the value can be the first to be pushed in its busy period, and whether it can be the last to be popped."""
+    push_call: int
+    push_return: float
+    pop_call: float
+    pop_return: float
+    push: LinearizationPoint = (0, 0, 0)
+    pop: LinearizationPoint = (0, 0, 0)
+    first_end: int = 0
+    last_end: int = 0
+    """The indexes of the start and the end of the value's certain interval, in the sorted endpoints of `_Nesting`."""
+    can_be_pushed_first: bool = False
+    can_be_popped_last: bool = False
+    """Whether the value can be the first to be pushed in its busy period, and whether it can be the last to be popped."""
 
     def set_points(self, first: float, last: float, depth: int) -> None:
         """Push the value directly before the event at position `first`, and pop it directly after the event at position
@@ -242,16 +231,21 @@ class _Nesting:
         return [self.lifetime_at[index] for index in indexes if self.lifetime_at[index].first_end == index]
 
 
+def _minimum_tree(values: Sequence[float]) -> tuple[int, list[float]]:
+    """Return the number of leaves and the nodes of a binary tree in which each node has the minimum of its children."""
+    size = 1 << max(0, len(values) - 1).bit_length()
+    tree = [math.inf] * size + list(values) + [math.inf] * (size - len(values))
+    for node in range(size - 1, 0, -1):
+        left, right = tree[2 * node], tree[2 * node + 1]
+        tree[node] = left if left < right else right
+    return size, tree
+
+
 class _MinTree:
     """A segment tree that finds and removes all values below a bound within an index range."""
 
     def __init__(self, values: Sequence[float]) -> None:
-        self.size = 1 << max(0, len(values) - 1).bit_length()
-        tree = [math.inf] * self.size + list(values) + [math.inf] * (self.size - len(values))
-        for node in range(self.size - 1, 0, -1):
-            left, right = tree[2 * node], tree[2 * node + 1]
-            tree[node] = left if left < right else right
-        self.tree = tree
+        self.size, self.tree = _minimum_tree(values)
 
     def take_below(self, begin: int, end: int, bound: float) -> list[int]:
         """Remove all values less than `bound` from the index range `begin` to `end` (exclusive), and return their indexes."""
@@ -299,11 +293,7 @@ class _CountTree:
     """A segment tree of counts. It can decrement all counts in a range, and find the first zero in a range."""
 
     def __init__(self, counts: Sequence[int]) -> None:
-        self.size = 1 << max(0, len(counts) - 1).bit_length()
-        tree = [0] * self.size + list(counts) + [1] * (self.size - len(counts))
-        for node in range(self.size - 1, 0, -1):
-            tree[node] = min(tree[2 * node], tree[2 * node + 1])
-        self.tree = tree
+        self.size, self.tree = _minimum_tree(counts)
         """For each node, the minimum count in its subtree, ignoring the amounts subtracted at the node's ancestors."""
         self.subtracted = [0] * (2 * self.size)
         """For each node, the amount that has been subtracted from every count in its subtree."""

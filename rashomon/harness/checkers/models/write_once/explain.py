@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
-from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import lost_or_stale
+from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import Disagreement
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_value
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
-from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, format_finding
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, returned, what
 from rashomon.harness.history.operations import HistoryOperation, begin_of, end_of, precedes, successes_of, unrejected
 from rashomon.harness.history.values import canonical
-
-_WRONGLY_REJECTED = "A write was rejected although the register was still empty."
 
 
 class WriteOnceExplainer(OneValueExplainer[Model]):
@@ -35,8 +33,9 @@ def _written_twice(violation: Violation) -> Explanation | None:
     writes = successes_of(unrejected(violation.core, "write"))
     if len(writes) < 2:
         return None
-    sentence = format_finding("Two writes to a write-once register both succeeded.", *map(acknowledged, writes[:2]))
-    return Explanation("written twice", sentence)
+    return Explanation(
+        "written twice", "Two writes to a write-once register both succeeded.", *map(acknowledged, writes[:2])
+    )
 
 
 def _never_written(violation: Violation) -> Explanation | None:
@@ -49,13 +48,10 @@ def _never_written(violation: Violation) -> Explanation | None:
         if operation.f == "write" and operation.result is False:
             first = min(unrejected(violation.history, "write"), key=begin_of, default=None)
             if first is None:
-                sentence = format_finding(_WRONGLY_REJECTED, _rejected(operation), "No other write can have succeeded.")
-                return Explanation("write refused wrongly", sentence)
+                return _wrongly_rejected(operation, "No other write can have succeeded.")
             if precedes(operation, first):
                 began = f"The earliest of the other writes, {what(first)}, did not begin until {called(first)}."
-                return Explanation(
-                    "write refused wrongly", format_finding(_WRONGLY_REJECTED, _rejected(operation), began), (first,)
-                )
+                return _wrongly_rejected(operation, began, first)
     return None
 
 
@@ -67,13 +63,17 @@ def _found_too_early(violation: Violation) -> Explanation | None:
             if not precedes(operation, write):
                 continue
             if operation.result is False:
-                return _rejected_before_success(violation, operation, write) or Explanation(
-                    "write refused wrongly", format_finding(_WRONGLY_REJECTED, _rejected(operation), began)
-                )
+                return _rejected_before_success(violation, operation, write) or _wrongly_rejected(operation, began)
             if canonical(operation.result) == canonical(write.value):
-                sentence = format_finding("A read returned a value before it was written.", fact(operation), began)
-                return Explanation("value from the future", sentence)
+                return Explanation(
+                    "value from the future", "A read returned a value before it was written.", fact(operation), began
+                )
     return None
+
+
+def _wrongly_rejected(write: HistoryOperation, reason: str, *also_named: HistoryOperation) -> Explanation:
+    headline = "A write was rejected although the register was still empty."
+    return Explanation("write refused wrongly", headline, _rejected(write), reason, also_named=also_named)
 
 
 def _rejected_before_success(
@@ -84,8 +84,9 @@ def _rejected_before_success(
         if other.f == "write" and other.type == "info" and write.type == "ok" and not precedes(rejected, other):
             doubt = f"The outcome of {what(other)}, which began at {called(other)}, is unknown: it may have happened."
             headline = "A write succeeded after another had found the register written."
-            sentence = format_finding(headline, doubt, _rejected(rejected), acknowledged(write))
-            return Explanation("written twice", sentence, (other,))
+            return Explanation(
+                "written twice", headline, doubt, _rejected(rejected), acknowledged(write), also_named=[other]
+            )
     return None
 
 
@@ -99,9 +100,7 @@ def _changed(violation: Violation) -> Explanation | None:
             seen.setdefault(canonical(operation.value), acknowledged(operation))
     if len(seen) < 2:
         return None
-    return Explanation(
-        "value changed", format_finding("A write-once register held two different values.", *seen.values())
-    )
+    return Explanation("value changed", "A write-once register held two different values.", *seen.values())
 
 
 def _forgotten(violation: Violation) -> Explanation | None:
@@ -112,28 +111,24 @@ def _forgotten(violation: Violation) -> Explanation | None:
         earlier = [operation for operation in violation.core if precedes(operation, late)]
         if earlier:
             first = min(earlier, key=end_of)
-            anomaly = lost_or_stale(violation.history, first, late, _finds, "lost write", False, violation.final_reads)
-            sentence = format_finding(
+            miss = Disagreement(first, late)
+            anomaly = miss.lost_or_stale(violation.history, _finds, "lost write", False, violation.final_reads)
+            write = next(iter(unrejected(violation.shown, "write")), None)
+            return Explanation(
+                anomaly,
                 "A read found the register empty after it had been written.",
                 _evidence_of_write(first),
                 action(late, "found the register empty"),
+                omission=Omission.of(write, late),
             )
-            writes = iter(unrejected(violation.shown, "write"))
-            return Explanation(anomaly, sentence, omission=Omission.of(next(writes, None), late))
     return None
 
 
 def _finds(operation: HistoryOperation) -> bool | None:
     """Return whether the operation found the register already written, or None if its result does not say."""
-    if operation.type != "ok":
-        return None
-    return (
-        operation.result is not None
-        if operation.f == "read"
-        else None
-        if operation.result is None
-        else not operation.result
-    )
+    if operation.f == "read" and operation.type == "ok":
+        return operation.result is not None
+    return None if operation.result is None else not operation.result
 
 
 def _evidence_of_write(first: HistoryOperation) -> str:

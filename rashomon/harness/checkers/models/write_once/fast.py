@@ -34,23 +34,21 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     written = {canonical(write.value) for write in writes}
     for operation in reads:
         if canonical(operation.result) not in written:
-            raise Contradiction("a value was read that was never written", [operation], is_minimal=True)
+            raise Contradiction("a value was read that was never written", [operation])
     if write is None:
         if found_value:
-            raise Contradiction(
-                "a write was rejected although no other write took effect", found_value[:1], is_minimal=True
-            )
+            raise Contradiction("a write was rejected although no other write took effect", found_value[:1])
         return found_nothing
     value = canonical(write.value)
     for operation in reads:
         if canonical(operation.result) != value:
             proof = [operation, *_with_evidence(write, reads)]
-            raise Contradiction("another value was written", proof, is_minimal=True)
+            raise Contradiction("another value was written", proof)
     first_return = min((write, *found_value), key=end_of)
     last_call = max((write, *found_nothing), key=begin_of)
     if end_of(first_return) < last_call.began:
         proof = [first_return, last_call, *_with_evidence(write, reads)]
-        raise Contradiction("the register was empty after it had been written", proof, is_minimal=True)
+        raise Contradiction("the register was empty after it had been written", proof)
     return [*found_nothing, write, *found_value]
 
 
@@ -67,7 +65,7 @@ def _effective_write(
     """
     acknowledged = successes_of(writes)
     if len(acknowledged) > 1:
-        raise Contradiction("two writes were acknowledged", acknowledged[:2], is_minimal=True)
+        raise Contradiction("two writes were acknowledged", acknowledged[:2])
     if acknowledged:
         return acknowledged[0]
     read: set[Hashable] = {canonical(operation.result) for operation in found_value if operation.f == "read"}

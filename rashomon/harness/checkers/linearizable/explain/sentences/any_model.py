@@ -23,7 +23,7 @@ def explain(violation: Violation) -> Explanation:
         lines.append(f"The proof has {count - _MAX_LISTED} more.")
     if reason := _reason(violation):
         lines.append(f"The model rejects {what(violation.last)}: {reason.removesuffix('.')}.")
-    return Explanation("no order", "\n".join(lines))
+    return Explanation("no order", *lines)
 
 
 def _reason(violation: Violation) -> str:

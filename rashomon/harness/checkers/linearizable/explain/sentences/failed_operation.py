@@ -6,7 +6,6 @@ operation did take effect, then it probably did.
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
@@ -34,16 +33,14 @@ def add_failed_operations(violation: Violation, explanation: Explanation) -> Exp
     needed = find_explaining(violation, failed)
     if needed:
         conclusion = f"If {'it' if len(needed) == 1 else 'they'} took effect anyway, that would explain this violation."
-        sentence = "\n".join([explanation.sentence, _describe_failed(needed), conclusion, doubt_failures(needed)])
-        return dataclasses.replace(
-            explanation, anomaly="failed write seen", sentence=sentence, also_named=(*explanation.also_named, *needed)
+        explanation.anomaly = "failed write seen"
+        explanation.extend(_describe_failed(needed), conclusion, doubt_failures(needed), also_named=needed)
+    elif explanation.anomaly in _COUNTING_ANOMALIES:
+        conclusion = f"{'It is' if len(failed) == 1 else 'They are'} therefore not counted above."
+        explanation.extend(
+            _describe_failed(failed), conclusion, doubt_failures(failed), also_named=failed[:_MAX_LISTED]
         )
-    if explanation.anomaly not in _COUNTING_ANOMALIES:
-        return explanation
-    also_named = (*explanation.also_named, *failed[:_MAX_LISTED])
-    conclusion = f"{'It is' if len(failed) == 1 else 'They are'} therefore not counted above."
-    sentence = "\n".join([explanation.sentence, _describe_failed(failed), conclusion, doubt_failures(failed)])
-    return dataclasses.replace(explanation, sentence=sentence, also_named=also_named)
+    return explanation
 
 
 def _related_failed_writes(violation: Violation, are_counted: bool) -> list[HistoryOperation]:

@@ -14,40 +14,48 @@ operations may be stale. So if a run has final reads, a value counts as lost onl
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.linearizable.explain.values import values_read
+from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
 from rashomon.harness.history.operations import NEVER, HistoryOperation, calls_of, end_of, precedes
 from rashomon.harness.history.values import canonical
 
 
-def lost_or_stale(
-    history: Sequence[HistoryOperation],
-    early: HistoryOperation,
-    late: HistoryOperation,
-    finds: Callable[[HistoryOperation], bool | None],
-    lost: Anomaly,
-    found_newer: bool,
-    final_reads: int | None,
-) -> Anomaly:
-    """Classify a missed value: return the argument `lost`, an anomaly name, if the value was lost, and otherwise "stale
-    read".
+class Disagreement(NamedTuple):
+    """Two operations, one after the other, that disagree on whether a value is present."""
 
-    The operation `early` shows that the value existed, and the operation `late` did not find it.
+    early: HistoryOperation
+    late: HistoryOperation
+    value: Any = None
 
-    `finds` returns whether an operation found the value or may have removed it, or None if its result does not say.
-    `found_newer` is true if `late` found a value that was written after `early` returned. `final_reads` is the position
-    in the history where the final reads begin, if there are any.
-    """
-    since = late.began if final_reads is None else min(late.began, final_reads)
-    others = [
-        (operation, finds(operation)) for operation in history if operation is not late and end_of(operation) > since
-    ]
-    if any(found for _, found in others):
-        return "stale read"
-    misses = [late, *(operation for operation, found in others if found is False and precedes(early, operation))]
-    return lost if (found_newer and final_reads is None) or are_enough(misses, final_reads) else "stale read"
+    @property
+    def omission(self) -> Omission:
+        return Omission.of(self.early, self.late)
+
+    def lost_or_stale(
+        self,
+        history: Sequence[HistoryOperation],
+        finds: Callable[[HistoryOperation], bool | None],
+        lost: Anomaly,
+        found_newer: bool,
+        final_reads: int | None,
+    ) -> Anomaly:
+        """Classify a value that `late` missed: return the anomaly `lost` if it was lost, and otherwise "stale read".
+
+        `finds` returns whether an operation found the value or may have removed it, or None if its result does not say.
+        `found_newer` is true if `late` found a value that was written after `early` returned. `final_reads` is the
+        position in the history where the final reads begin, if there are any.
+        """
+        early, late, _ = self
+        since = late.began if final_reads is None else min(late.began, final_reads)
+        others = [other for other in history if other is not late and end_of(other) > since]
+        if any(map(finds, others)):
+            return "stale read"
+        misses = [late, *(other for other in others if precedes(early, other) and finds(other) is False)]
+        return lost if (found_newer and final_reads is None) or are_enough(misses, final_reads) else "stale read"
 
 
 def are_enough(misses: Sequence[HistoryOperation], final_reads: float | None) -> bool:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.shared.wording import format_finding
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import did, returned, span
 from rashomon.harness.history.functions import TAKES_VALUE
@@ -63,18 +64,30 @@ class Violation:
         return replace(Omission.of(next(insertions, None), read), value=element)
 
 
-@dataclass(frozen=True)
 class Explanation:
     """The name of an anomaly and the text that explains it, in the format of `Finding.sentence`."""
 
-    anomaly: Anomaly
-    sentence: str
-    also_named: tuple[HistoryOperation, ...] = field(default=())
-    """Operations outside the core that the text mentions. The finding shows them too."""
-    suggests_initial_value: bool = False
+    suggests_initial_value = False
     """Whether the text suggests the option `--initial`."""
-    omission: Omission | None = None
-    ignores_expected_value: bool = False
+    ignores_expected_value = False
+
+    def __init__(
+        self,
+        anomaly: Anomaly,
+        *lines: str,
+        also_named: Sequence[HistoryOperation] = (),
+        omission: Omission | None = None,
+    ) -> None:
+        """`lines` has the headline and then the facts, of which empty ones are left out."""
+        self.anomaly = anomaly
+        self.sentence = format_finding(*lines)
+        self.also_named = also_named
+        """Operations outside the core that the text mentions. The finding shows them too."""
+        self.omission = omission
+
+    def extend(self, *facts: str, also_named: Sequence[HistoryOperation]) -> None:
+        self.sentence = format_finding(self.sentence, *facts)
+        self.also_named = [*self.also_named, *also_named]
 
 
 def did_by(operation: HistoryOperation) -> str:
