@@ -23,7 +23,14 @@ from rashomon.harness.checkers.models.bank import check_transfers, summarize_tot
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.describe import who
 from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, calls_of, in_call_order, pair_events
+from rashomon.harness.history.operations import (
+    TRANSACTION,
+    HistoryOperation,
+    calls_of,
+    pair_events,
+    proof_as_json,
+    successes_of,
+)
 from rashomon.harness.history.values import as_list, show
 
 _MAX_FINDINGS = 10
@@ -55,7 +62,7 @@ class Bank(Isolation):
         operations = calls_of(all_operations, TRANSACTION)
         if not operations and any(operation.f == "transfer" for operation in all_operations):
             return check_transfers(history, options.limits)
-        audits = [operation for operation in operations if operation.type == "ok" and _reads_accounts(operation)]
+        audits = [operation for operation in successes_of(operations) if _reads_accounts(operation)]
         try:
             wrong = [operation for operation in audits if sum(map(_balance, _accounts(operation).values()))]
         except TypeError as error:
@@ -96,7 +103,7 @@ def _explain(audit: HistoryOperation, operations: Iterable[HistoryOperation]) ->
         (seen, amount), (missed, other) = _seen_first(parts, accounts)
         half = f"that {who(transfer)}'s transfer added {show(amount)} to {seen}, but not {show(other)} to {missed}"
         sentence = f"A transaction saw only one half of a transfer.\n{wrong_total}\nIt saw {half}."
-        shown = [operation.as_json() for operation in in_call_order([transfer, audit])]
+        shown = proof_as_json([transfer, audit])
         return Finding("bank", "wrong total", sentence, None, shown, audit.return_ns)
     sentence = f"A transaction saw a wrong total of the accounts.\n{wrong_total}"
     return Finding("bank", "wrong total", sentence, None, [audit.as_json()], audit.return_ns, minimal=False)

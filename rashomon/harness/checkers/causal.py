@@ -83,6 +83,7 @@ from rashomon.harness.history.operations import (
     last_return_ns,
     pair_events,
     precedes,
+    proof_as_json,
 )
 from rashomon.harness.history.values import show, single_line
 
@@ -370,9 +371,10 @@ class Causal(Checker):
             self._findings.append(smaller)
             return
         end = last_return_ns(operations)
-        as_json = [operation.as_json() for operation in operations]
         self._findings.append(
-            Finding(self.name, anomaly, sentence, key, as_json, end, not is_too_long, omission=omission)
+            Finding(
+                self.name, anomaly, sentence, key, proof_as_json(operations), end, not is_too_long, omission=omission
+            )
         )
 
     def _minimal_finding(self, anomaly: Anomaly, operations: Sequence[HistoryOperation]) -> Finding | None:

@@ -53,7 +53,7 @@ import time
 import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, NamedTuple
 
@@ -173,9 +173,10 @@ class CheckOptions:
     """The names of the assertions whose outcomes the history must record, used by the `assertions` checker."""
     requests_may_be_wrong: bool = False
     """Whether an operation that never succeeds suggests a wrong description, rather than a broken system."""
-    has_ballast: bool = field(default=False, kw_only=True)
+    _: KW_ONLY
+    has_ballast: bool = False
     """Whether the run has filled the store, which may then evict or refuse data."""
-    skips_final_reads: bool = field(default=False, kw_only=True)
+    skips_final_reads: bool = False
     """Whether the run ends without waiting for missing data. Reads that miss a write then do not show that it is lost."""
 
 

@@ -185,7 +185,7 @@ def _unusual_results(record: PairedOperations) -> list[HistoryOperation]:
     ]
     changes = [other for other in record.with_failed() if other.f not in RETURNS_VALUE] if unusual else []
     written = {canonical(change.value) for change in changes}
-    appended = {change.value for change in changes if change.f == "append" and type(change.value) is str} - {""}
+    appended = {change.value for change in calls_of(changes, "append") if type(change.value) is str} - {""}
 
     def is_data(result: Any) -> bool:
         return canonical(result) in written or any(part in str(result) for part in appended)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import KW_ONLY, asdict, dataclass, field, replace
 from typing import Any, Literal
 
 from rashomon.harness.checkers.anomalies import RESURRECTED_KEY
@@ -14,7 +14,7 @@ from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.scenes import SceneProof
-from rashomon.harness.history.values import show
+from rashomon.harness.history.values import is_array, show
 from rashomon.harness.text import LAST_OUTPUT
 
 Verdict = Literal["valid", "violation", "unknown"]
@@ -37,12 +37,12 @@ _STORED_IF_SET = (
     "scene",
     "diagnosis",
 )
-_RANK: dict[Verdict, int] = {"valid": 0, "unknown": 1, "violation": 2}
+_BEST_FIRST = ("valid", "unknown", "violation")
 
 
 def worst(verdicts: Iterable[Verdict]) -> Verdict:
     """Return the worst verdict: `violation`, then `unknown`, then `valid`; `valid` if there is none."""
-    return max(verdicts, key=_RANK.__getitem__, default="valid")
+    return max(verdicts, key=_BEST_FIRST.index, default="valid")
 
 
 @dataclass(frozen=True)
@@ -130,9 +130,10 @@ class MessageExplanation:
     """The values that were followed."""
     addresses: dict[str, str] = field(default_factory=dict)
     """The name of the replica or service at each IP address."""
-    cause_kind: str = field(default="", kw_only=True)
+    _: KW_ONLY
+    cause_kind: str = ""
     """The kind of `cause`, as in `FindingCause.kind`."""
-    cause_replicas: list[str] = field(default_factory=list, kw_only=True)
+    cause_replicas: list[str] = field(default_factory=list)
     """The replicas that `cause` concerns, as in `FindingCause.replicas`."""
 
     @property
@@ -213,32 +214,33 @@ class Finding:
     either needed for the contradiction, or wrote a value that another operation observed. If this is False, the
     operations are only a hint, usually because the checker reached a limit first.
     """
-    suggests_initial_value: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    _: KW_ONLY
+    suggests_initial_value: bool = field(default=False, repr=False, compare=False)
     """Whether the explanation already suggests the option `--initial`, so that `check` does not repeat the hint.
 
     This field is not stored in `results.json`.
     """
-    omission: Omission | None = field(default=None, repr=False, kw_only=True)
+    omission: Omission | None = field(default=None, repr=False)
     """The node that lacks an update, and that update, if this is what the finding reports. It is stored only if it is set."""
-    replica_exit: ReplicaExit | None = field(default=None, repr=False, kw_only=True)
+    replica_exit: ReplicaExit | None = field(default=None, repr=False)
     """The crash that the finding reports. It is stored only if it is set."""
-    other_key: str | None = field(default=None, repr=False, kw_only=True)
+    other_key: str | None = field(default=None, repr=False)
     """The key to which the value of a `value from nowhere` was really written. It is stored only if it is set."""
-    ignores_expected_value: bool = field(default=False, repr=False, kw_only=True)
+    ignores_expected_value: bool = field(default=False, repr=False)
     """Whether a cas succeeded on a key without a value, which no client can cause. It is stored only if it is set."""
-    explanation: MessageExplanation | None = field(default=None, repr=False, compare=False, kw_only=True)
+    explanation: MessageExplanation | None = field(default=None, repr=False, compare=False)
     """The messages that explain the finding. It is stored only if it is set."""
-    crash: CrashEvidence | None = field(default=None, repr=False, compare=False, kw_only=True)
+    crash: CrashEvidence | None = field(default=None, repr=False, compare=False)
     """What the kills before the finding left on disk. It is stored only if it is set."""
-    scene: SceneProof | None = field(default=None, repr=False, compare=False, kw_only=True)
+    scene: SceneProof | None = field(default=None, repr=False, compare=False)
     """The generated scene that shows the violation. It is stored only if it is set."""
-    diagnosis: Diagnosis | None = field(default=None, repr=False, compare=False, kw_only=True)
+    diagnosis: Diagnosis | None = field(default=None, repr=False, compare=False)
     """The guarantee that the finding violates, its faults and its cause. Only the findings of a run have it."""
-    maelstrom_gap: MaelstromGap | None = field(default=None, repr=False, compare=False, kw_only=True)
+    maelstrom_gap: MaelstromGap | None = field(default=None, repr=False, compare=False)
     """Why Maelstrom would let this violation pass, or None if it would not. This field is not stored in `results.json`."""
-    caused_by: str = field(default="", repr=False, compare=False, kw_only=True)
+    caused_by: str = field(default="", repr=False, compare=False)
     """The loss in the same run that explains this finding, such as `lost write`. This field is not stored in `results.json`."""
-    assertion: str = field(default="", repr=False, compare=False, kw_only=True)
+    assertion: str = field(default="", repr=False, compare=False)
     """The name of the failed assertion, if the finding reports one. This field is not stored in `results.json`."""
 
     def __post_init__(self) -> None:
@@ -296,7 +298,7 @@ def is_lasting_damage(finding: Finding) -> bool:
 
 def _is_simple_value(value: Any) -> bool:
     """Return whether a value is easy to read: a short scalar, or a flat list of short scalars."""
-    parts = value[:_MAX_EXAMINED_PARTS] if isinstance(value, list | tuple) else [value]
+    parts = value[:_MAX_EXAMINED_PARTS] if is_array(value) else [value]
     return not any(
         isinstance(part, list | tuple | dict) or len(show(part)) > _MAX_SIMPLE_VALUE_LENGTH for part in parts
     )

@@ -45,8 +45,10 @@ from rashomon.harness.history.operations import (
     NEVER,
     HistoryOperation,
     PairedOperations,
+    calls_of,
     grouped,
     pair_events,
+    proof_as_json,
     successes_of,
 )
 from rashomon.harness.history.values import canonical, single_line
@@ -153,7 +155,7 @@ class Sequential(OperationsChecker):
                     if not search.has_order(fewer):
                         needed = fewer
             is_minimal = True
-        read = {(operation.key, canonical(operation.result)) for operation in needed if operation.f in READS}
+        read = {(operation.key, canonical(operation.result)) for operation in calls_of(needed, *READS)}
         shown = [
             operation
             for operation in search.operations
@@ -169,7 +171,7 @@ class Sequential(OperationsChecker):
             )
         keys = {operation.key for operation in shown}
         end_ns = max(operation.return_ns or 0 for operation in needed)
-        proof = [operation.as_json() for operation in shown]
+        proof = proof_as_json(shown)
         return Finding(
             self.name, "no order", "\n".join(lines), keys.pop() if len(keys) == 1 else None, proof, end_ns, is_minimal
         )

@@ -184,11 +184,10 @@ class Staleness(SinglePassChecker):
         parts = [f"{statistics['stale']} of {statistics['reads']} reads were stale"]
         if self._stale_ms:
             parts.append(f"the worst by at least {_round(max(self._stale_ms))} ms")
-        if statistics["back_in_time"]:
-            parts.append(f"{statistics['back_in_time']} went back in time")
-        if statistics["missed_own"]:
-            parts.append(f"{statistics['missed_own']} missed the reader's own write")
-        return ", ".join(parts)
+        parts.append(
+            self.describe_counts(", ", back_in_time="went back in time", missed_own="missed the reader's own write")
+        )
+        return ", ".join(filter(None, parts))
 
     def check_key(self, history: KeyHistory) -> None:
         values = _find_values(history)

@@ -10,7 +10,7 @@ from rashomon.harness.checkers.models.shared.wording import failed_or_rejected, 
 from rashomon.harness.checkers.text.describe import called, what
 from rashomon.harness.history.functions import READS, SETS_VALUE, WRITES
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
-from rashomon.harness.history.values import canonical
+from rashomon.harness.history.values import canonical, is_array
 
 NO_VALUE = object()
 """A sentinel for the value read or written by an operation that did not read or write a value."""
@@ -60,7 +60,7 @@ def rejected_writes(operations: Iterable[HistoryOperation]) -> dict[tuple[str, H
 def _attempted_value(operation: HistoryOperation) -> Any:
     if operation.f in WRITES:
         return operation.value
-    is_pair = isinstance(operation.value, list | tuple) and len(operation.value) == 2
+    is_pair = is_array(operation.value) and len(operation.value) == 2
     return operation.value[1] if operation.f == "cas" and is_pair else NO_VALUE
 
 

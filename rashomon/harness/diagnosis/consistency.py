@@ -14,7 +14,7 @@ what a cell counts.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import KW_ONLY, asdict, dataclass, field, replace
 from typing import Any, Literal, NamedTuple
 
 from rashomon.faults.targets import LEADER
@@ -58,9 +58,10 @@ class Cell:
     faults: str
     state: CellState
     evidence: tuple[CellEntry, ...] = ()
-    reason: str = field(default="", kw_only=True)
+    _: KW_ONLY
+    reason: str = ""
     """Why an empty cell has no result, and what to change."""
-    met: Counts | None = field(default=None, kw_only=True)
+    met: Counts | None = None
     """With a count, what the faults of its runs have met."""
 
     @property

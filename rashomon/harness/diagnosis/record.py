@@ -39,7 +39,7 @@ from rashomon.harness.diagnosis.timeline import Timeline
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import AFTEREFFECT_NS, RecordedInjection
 from rashomon.harness.history.functions import READS
-from rashomon.harness.history.operations import HistoryOperation, indexed, pair_events
+from rashomon.harness.history.operations import HistoryOperation, indexed, pair_events, successes_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.death import error_signature, quoted_error
 from rashomon.harness.workloads import WORKLOADS
@@ -267,7 +267,7 @@ class FaultSuspects:
 
     def _last_progress_ns(self, stall_ns: float) -> float:
         """Return the last time before a stall at which both reads and writes succeeded."""
-        succeeded = (item for item in self._values.operations if item.type == "ok" and end_ns(item) <= stall_ns)
+        succeeded = (item for item in successes_of(self._values.operations) if end_ns(item) <= stall_ns)
         return min({operation.f in READS: operation.call_ns for operation in succeeded}.values(), default=0)
 
     @cached_property

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from functools import cached_property
 from typing import Any, Literal, TypeGuard
 
@@ -15,6 +15,7 @@ from rashomon.harness.crash_points import HeldCall
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.crash_files import CrashFiles, read_crash_files
 from rashomon.harness.history.events import NEMESIS, Event, non_client_events
+from rashomon.harness.history.values import is_array
 from rashomon.harness.text import counted, list_first
 
 _UNSYNCED = "not synced"
@@ -98,13 +99,14 @@ class RecordedInjection:
     """The time at which a gradual fault, such as a rolling restart, had its last effect. None for other faults."""
     has_overall_evidence: bool = False
     """Whether `proof` and `detail` describe the effect over the fault's whole duration."""
-    held: HeldCall | None = field(default=None, kw_only=True)
+    _: KW_ONLY
+    held: HeldCall | None = None
     """The call at which a replica was held, if a crash point triggered the fault."""
-    power_reach: PowerReach | None = field(default=None, kw_only=True)
+    power_reach: PowerReach | None = None
     """None if the fault is no power loss, or if the history does not record what the power loss reached."""
-    exited: list[str] = field(default_factory=list, kw_only=True)
+    exited: list[str] = field(default_factory=list)
     """The targets that exited because of this disk fault or damaged file, as they may. Empty in older histories."""
-    recorded_files: object = field(default=None, kw_only=True, repr=False)
+    recorded_files: object = field(default=None, repr=False)
     """The undecoded record of `crash_files`."""
 
     @cached_property
@@ -343,7 +345,7 @@ def describe_undoing(entry: str) -> str:
 
 
 def _names(recorded: object) -> list[str]:
-    return list(map(str, recorded)) if isinstance(recorded, list | tuple) else []
+    return list(map(str, recorded)) if is_array(recorded) else []
 
 
 def _add_overall_evidence(injection: RecordedInjection, event: Event) -> None:

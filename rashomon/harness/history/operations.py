@@ -410,6 +410,16 @@ def in_call_order(operations: Iterable[HistoryOperation]) -> list[HistoryOperati
     return sorted(operations, key=begin_of)
 
 
+def proof_as_json(operations: Iterable[HistoryOperation]) -> list[dict[str, Any]]:
+    """Return the operations as a finding lists them."""
+    return [operation.as_json() for operation in in_call_order(operations)]
+
+
+def last_position(operations: Iterable[HistoryOperation]) -> int:
+    """Return the position of the last event of the operations."""
+    return max((operation.ended or operation.began for operation in operations), default=0)
+
+
 def calls_of(operations: Iterable[HistoryOperation], *functions: str) -> list[HistoryOperation]:
     """Return the operations that call one of the functions, whatever their outcome."""
     return [operation for operation in operations if operation.f in functions]

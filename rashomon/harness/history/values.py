@@ -12,7 +12,7 @@ import math
 import re
 from collections.abc import Hashable, Sequence
 from operator import index
-from typing import Any
+from typing import Any, TypeGuard
 
 from rashomon.harness.text import shorten
 
@@ -131,6 +131,11 @@ def whole_number(value: Any) -> Any:
 def is_boolean_or_null(value: Any) -> bool:
     """Whether the value is true, false or null. 0 and 1 are numbers."""
     return value is None or isinstance(value, bool)
+
+
+def is_array(value: object) -> TypeGuard[list[Any] | tuple[Any, ...]]:
+    """Whether the value is a JSON array, which a client in Python may also return as a tuple."""
+    return isinstance(value, list | tuple)
 
 
 def describe_unexpected_value(f: str, value: Any) -> str:

@@ -75,12 +75,9 @@ def _other_lists(lists: Lists, writers: Writers) -> Iterator[ContradictingSteps]
                 yield ContradictingSteps(kind, (step, int(written[index])) if is_written[index] else (step,))
 
 
-def previous_writes(groups: Numbers, is_write: Flags) -> Numbers:
-    """Return, for each position, the position of the latest write in its group up to that position, or `NOWHERE`.
-
-    `groups` gives the group of each position, and must be sorted.
-    """
-    latest = np.maximum.accumulate(np.where(is_write, np.arange(len(groups)), NOWHERE))
+def latest_in_group(groups: Numbers, is_chosen: Flags) -> Numbers:
+    """For each position in the sorted `groups`, return the last chosen position of its group so far, or `NOWHERE`."""
+    latest = np.maximum.accumulate(np.where(is_chosen, np.arange(len(groups)), NOWHERE))
     return np.where((latest != NOWHERE) & (groups[latest] == groups), latest, NOWHERE)
 
 
@@ -110,7 +107,7 @@ def _within_transactions(lists: Lists) -> Iterator[ContradictingSteps]:
     lengths = lists.element_of[appends] + 1 - lists.first[history.step_key[appends]]
     ends[appends] = np.where(lists.element_of[appends] == NOWHERE, 0, lengths)
     appended, read = is_append[before], ~is_append[after]
-    latest = previous_writes(groups, is_append[steps])
+    latest = latest_in_group(groups, is_append[steps])
     is_checked = (latest != NOWHERE) & ~is_append[steps]
     reads, own_appends = steps[is_checked], steps[latest[is_checked]]
     if (missed := np.flatnonzero((ends[own_appends] == 0) | (ends[reads] < ends[own_appends]))).size:

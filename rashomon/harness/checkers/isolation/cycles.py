@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections import deque
-from typing import NamedTuple
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable
+from typing import NamedTuple, TypeVar
 
 import numpy as np
 
@@ -15,6 +16,9 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 
 _MAX_VISITS = 3_000_000
 """The number of edge visits after which the search settles for the shortest cycle found so far."""
+
+
+_Edge = TypeVar("_Edge")
 
 
 class CycleEdge(NamedTuple):
@@ -44,15 +48,17 @@ def shortest_cycle(
     if pair := _find_two_edge_cycle(unfolded, transactions * states, states, shape.last_state):
         return _as_cycle_edges(unfolded, pair, states)
     budget.reserve(len(unfolded.source) * 2 * BYTES_PER_PYTHON_EDGE)
-    after: dict[int, list[tuple[int, int]]] = {}
+    after: dict[int, list[tuple[int, int]]] = defaultdict(list)
     """The outgoing edges of each node of the product graph, as pairs of target and edge index."""
     for edge_index, (source, target) in enumerate(zip(unfolded.source.tolist(), unfolded.target.tolist(), strict=True)):
-        after.setdefault(source, []).append((target, edge_index))
+        after[source].append((target, edge_index))
     best: list[int] = []
     best_length, visits = np.inf, 0
     try:
         for start in _starts(unfolded, transactions, called, states, not shape.last_state, through):
-            path, followed = _shortest_from(start, shape.last_state, after, transactions * states, best_length)
+            path, followed = find_path(
+                start, start + shape.last_state, after.__getitem__, transactions * states, best_length
+            )
             visits += followed
             if path:
                 best = path
@@ -104,36 +110,34 @@ def _starts(
     return starts
 
 
-def _shortest_from(
-    start: int, last_state: int, after: dict[int, list[tuple[int, int]]], end: int, limit: float
-) -> tuple[list[int], int]:
-    """Find the shortest cycle through `start` that is shorter than `limit`.
+def find_path(
+    start: int, goal: int, after: Callable[[int], Iterable[tuple[int, _Edge]]], end: int, limit: float = np.inf
+) -> tuple[list[_Edge], int]:
+    """Return the edges of a shortest path, or none if it is not shorter than `limit`, and the number of edges followed.
 
-    Returns the indexes of its edges, which are empty if there is no such cycle, and the number of edges that the search
-    visited.
+    `after` returns the successors of a node, each with its edge. Only the nodes below `end` count toward the length.
     """
-    goal = start + last_state
-    parents: dict[int, tuple[int, int]] = {}
+    parents: dict[int, tuple[int, _Edge]] = {}
     distance = {start: 0}
     queue = deque([start])
     visits = 0
     while queue:
         node = queue.popleft()
         here = distance[node]
-        for target, edge_index in after.get(node, ()):
+        for target, edge in after(node):
             visits += 1
             length = here + (target < end)
             if length >= limit:
                 continue
             if target == goal:
-                path = [edge_index]
+                path = [edge]
                 while node != start:
-                    node, edge_index = parents[node]
-                    path.append(edge_index)
+                    node, edge = parents[node]
+                    path.append(edge)
                 return path[::-1], visits
             if length < distance.get(target, limit):
                 distance[target] = length
-                parents[target] = node, edge_index
+                parents[target] = node, edge
                 if target < end:
                     queue.append(target)
                 else:

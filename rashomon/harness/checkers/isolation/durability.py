@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.run.final_reads import LAST_ROUND, client_bugs_by_key, final_reads_begin, harness_events
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events, precedes
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events, precedes, successes_of
 from rashomon.harness.history.values import canonical
 
 
@@ -78,7 +78,7 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
             key in keys and (is_final or f != "r") for f, key, _ in operation.value
         )
 
-    transactions = [operation for operation in pair_events(history, is_relevant).operations if operation.type == "ok"]
+    transactions = successes_of(pair_events(history, is_relevant).operations)
     latest_reads: dict[str, dict[str | None, FinalRead]] = {}
     writers: dict[str, dict[Hashable, HistoryOperation]] = {}
     for transaction in transactions:

@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from rashomon.harness.checkers.isolation.contradictions import latest_in_group
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import ONWARD, RW, SESSION, TIME, WR, WW
 from rashomon.harness.checkers.isolation.transactions import APPEND, NOWHERE, OK, Flags, Numbers, TransactionHistory
@@ -63,6 +64,12 @@ class Edges(NamedTuple):
     def choice_count(self) -> int:
         """The highest number of a choice."""
         return int(np.abs(self.choice).max(initial=0))
+
+    def flags_of_sides(self, sides: Numbers | list[int]) -> Flags:
+        """Return an array that is true for the given sides of choices. Negative sides index from its end."""
+        flags = np.zeros(2 * self.choice_count + 1, np.bool_)
+        flags[sides] = True
+        return flags
 
     def where(self, chosen: Flags | Numbers) -> Edges:
         """Return the edges that a mask or an array of indexes selects."""
@@ -139,9 +146,9 @@ def list_edges(lists: Lists, happened: Flags, nodes: int) -> tuple[Edges, int]:
     reads, reader = reads[happened[reader]], reader[happened[reader]]
     after = np.searchsorted(known, lists.end_of_reads(reads))
     """For each read, the index in `known` of the first element that it did not see."""
-    in_key = _same_key(key, after - 1, key_of_step[reads])
+    in_key = same_key(key, after - 1, key_of_step[reads])
     parts.append(make_edges(writer[after[in_key] - 1], reader[in_key], WR, step[after[in_key] - 1]))
-    in_key = _same_key(key, after, key_of_step[reads])
+    in_key = same_key(key, after, key_of_step[reads])
     parts.append(make_edges(reader[in_key], writer[after[in_key]], RW, step[after[in_key]]))
 
     # Appends that were never read come after all elements that were read.
@@ -149,15 +156,15 @@ def list_edges(lists: Lists, happened: Flags, nodes: int) -> tuple[Edges, int]:
     unread = unread[happened[history.step_transaction[unread]]]
     if unread.size:
         last = np.searchsorted(key, key_of_step[unread], side="right") - 1
-        in_key = _same_key(key, last, key_of_step[unread])
+        in_key = same_key(key, last, key_of_step[unread])
         parts.append(make_edges(writer[last[in_key]], history.step_transaction[unread][in_key], WW, unread[in_key]))
-        reads_all = ~_same_key(key, after, key_of_step[reads])
+        reads_all = ~same_key(key, after, key_of_step[reads])
         more, nodes = _edges_to_unread_appends(history, reads[reads_all], unread, nodes)
         parts += more
     return join(parts), nodes
 
 
-def _same_key(key: Numbers, indexes: Numbers, wanted: Numbers) -> Flags:
+def same_key(key: Numbers, indexes: Numbers, wanted: Numbers) -> Flags:
     """Return, for each of the `indexes`, whether it is within bounds and the element there belongs to the wanted key."""
     if not len(key):
         return np.zeros(len(indexes), np.bool_)
@@ -189,7 +196,7 @@ def _edges_to_unread_appends(
         targets = appends[has_read == of_readers]
         used, node_of = np.unique(history.step_key[targets], return_inverse=True)
         index = np.searchsorted(used, history.step_key[sources])
-        is_used = _same_key(used, index, history.step_key[sources])
+        is_used = same_key(used, index, history.step_key[sources])
         parts.append(make_edges(history.step_transaction[sources[is_used]], nodes + index[is_used], RW))
         parts.append(make_edges(nodes + node_of, history.step_transaction[targets], ONWARD, targets))
         nodes += len(used)
@@ -208,14 +215,10 @@ def session_edges(history: TransactionHistory, happened: Flags) -> Edges:
     """
     present = np.flatnonzero(happened)
     present = present[np.lexsort((history.called[present], history.process[present]))]
-    is_ok = history.outcome[present] == OK
-    latest = np.maximum.accumulate(np.where(is_ok, np.arange(len(present)), -1))
-    before = np.concatenate([[-1], latest[:-1]])[: len(present)]
-    has_predecessor = before >= 0
-    has_predecessor[has_predecessor] = (
-        history.process[present[before[has_predecessor]]] == history.process[present[has_predecessor]]
-    )
-    return make_edges(present[before[has_predecessor]], present[has_predecessor], SESSION)
+    process = history.process[present]
+    before = latest_in_group(process, history.outcome[present] == OK)[:-1]
+    has_predecessor = (before != NOWHERE) & (process[1:] == process[:-1])
+    return make_edges(present[before[has_predecessor]], present[1:][has_predecessor], SESSION)
 
 
 def real_time_edges(times: Times, happened: Flags, nodes: int) -> tuple[Edges, int]:

@@ -114,9 +114,8 @@ class LostWrites:
         self._is_acknowledged = history.has_outcome(OK)
         """For each step, whether its transaction was acknowledged."""
         is_ok = history.outcome == OK
-        self._rank = np.empty(len(history), np.int64)
+        self._rank = np.argsort(np.argsort(history.called, kind="stable"))
         """The position of each transaction in the order of calls."""
-        self._rank[np.argsort(history.called, kind="stable")] = np.arange(len(history))
         self._orders = [_Order(history.process, self._rank, np.where(is_ok, self._rank, _NEVER))]
         if history.has_times:
             # Ranks instead of times, which may be too large to be combined with other numbers.

@@ -38,9 +38,8 @@ def order_without_cycle(
     from pysat.solvers import Solver  # slow to import
 
     probable = _probable_sides(edges, nodes, transactions, budget)
-    is_made = np.zeros(2 * len(probable) + 1, np.bool_)  # negative sides index from the end
+    is_made = edges.flags_of_sides(probable)
     is_made[0] = True
-    is_made[probable] = True
     variable_of: dict[int, int] = {}
     """The SAT variable for each pair of writes (choice) that occurs in a clause. True selects the pair's more probable
     order.

@@ -54,22 +54,19 @@ def propagate(edges: Edges, nodes: int, shape: Shape, budget: Budget, with_confl
     certain = unfold(edges.where(edges.choice == 0), shape, budget)
     graph.add(certain.source, certain.target)
     left = unfold(edges.where(edges.choice != 0), shape, budget)
-    size = edges.choice_count
+    choices = np.arange(1, edges.choice_count + 1)
     made: dict[int, int] = {}
     for round_number in count(1):
         if not graph.close():
             return PropagationResult(made, False)
-        is_impossible = np.zeros(2 * size + 1, np.bool_)  # negative sides index from the end
-        is_impossible[left.choice[graph.closes(left.source, left.target)]] = True
-        choices = np.arange(1, size + 1)
+        is_impossible = edges.flags_of_sides(left.choice[graph.closes(left.source, left.target)])
         if (both := choices[is_impossible[choices] & is_impossible[-choices]]).size:
             return PropagationResult({**made, int(both[0]): round_number}, False)
         forced = np.concatenate([-choices[is_impossible[choices]], choices[is_impossible[-choices]]])
         if not forced.size:
             break
         made.update(dict.fromkeys(forced.tolist(), round_number))
-        is_forced = np.zeros(2 * size + 1, np.bool_)
-        is_forced[forced] = True
+        is_forced = edges.flags_of_sides(forced)
         chosen = left.where(is_forced[left.choice])
         graph.add(chosen.source, chosen.target)
         left = left.where(~is_forced[left.choice] & ~is_forced[-left.choice])
@@ -92,9 +89,7 @@ def _conflicts(graph: TransitiveClosure, edges: Edges) -> Numbers:
 
 def with_choices(edges: Edges, made: Iterable[int]) -> Edges:
     """Apply the write orders in `made`: their edges become fixed, and the edges of the opposite orders are removed."""
-    size = edges.choice_count
-    is_made = np.zeros(2 * size + 1, np.bool_)
-    is_made[list(made)] = True  # negative sides index from the end
+    is_made = edges.flags_of_sides(list(made))
     kept = edges.where(~is_made[-edges.choice])
     return kept._replace(choice=np.where(is_made[kept.choice], 0, kept.choice))
 

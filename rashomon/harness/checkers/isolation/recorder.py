@@ -43,7 +43,7 @@ from rashomon.harness.history.formats.rows import is_operation
 from rashomon.harness.history.formats.transactions import describe_missing_steps
 from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
-from rashomon.harness.history.values import PLAIN_TYPES, canonical, is_too_deep, json_value, show, show_steps
+from rashomon.harness.history.values import PLAIN_TYPES, canonical, is_array, is_too_deep, json_value, show, show_steps
 
 _KINDS = {
     "append": APPEND,
@@ -105,7 +105,7 @@ class TransactionCollector:
         """Move the steps of a finished operation into the arrays. Raises `BadHistory` if they are malformed."""
         steps, result = operation.value, operation.result
         requested, steps = (None, steps) if result is None else (steps, result)
-        if type(steps) is not list and not isinstance(steps, list | tuple):
+        if type(steps) is not list and not is_array(steps):
             raise BadHistory(describe_missing_steps(steps))
         try:
             self._add_steps(steps, operation.type == "ok")
@@ -126,7 +126,7 @@ class TransactionCollector:
 
         A null value in the invocation is a placeholder, and may be changed.
         """
-        if not isinstance(requested, list | tuple) or _differ_only_in_results(requested, completed):
+        if not is_array(requested) or _differ_only_in_results(requested, completed):
             return  # a value that is not a list is a client-specific argument
         invoked, done = _count_steps(requested, is_committed), _count_steps(completed, is_committed)
         missing = invoked - done
@@ -198,7 +198,7 @@ class TransactionCollector:
                 kind, code = READ_LIST, self._add_list(key, value)
             elif value is None:
                 kind, code = READ_NULL, 0
-            elif isinstance(value, list | tuple):
+            elif is_array(value):
                 kind, code = READ_LIST, self._add_list(key, list(value))
             else:
                 code = self._code(value)
@@ -349,7 +349,7 @@ def _count_steps(steps: Sequence[Any], with_reads: bool) -> Counter[tuple[int, H
     """Count steps by kind, key and value. A read, and a write without a value, count with the value null."""
     counts: Counter[tuple[int, Hashable, Hashable]] = Counter()
     for step in steps:
-        if isinstance(step, list | tuple) and len(step) > 1 and (kind := _KINDS.get(str(step[0]).lower())) is not None:
+        if is_array(step) and len(step) > 1 and (kind := _KINDS.get(str(step[0]).lower())) is not None:
             value = step[2] if len(step) > 2 and kind != READ_VALUE else None
             if with_reads or kind != READ_VALUE:
                 counts[kind, canonical(_as_json_value(step[1])), canonical(_as_json_value(value))] += 1
@@ -358,10 +358,10 @@ def _count_steps(steps: Sequence[Any], with_reads: bool) -> Counter[tuple[int, H
 
 def _parse_step(step: Any, is_committed: bool) -> tuple[int, Any, Any, int | None]:
     """Return the kind, key, value and version of a transaction step. Raises `BadHistory` if the step is malformed."""
-    is_pair = isinstance(step, list | tuple) and len(step) == 2
+    is_pair = is_array(step) and len(step) == 2
     if is_pair and not is_committed and _KINDS.get(str(step[0]).lower()) == READ_VALUE:
         return READ_VALUE, step[1], None, None
-    if not isinstance(step, list | tuple) or len(step) not in (3, 4):
+    if not is_array(step) or len(step) not in (3, 4):
         raise BadHistory(f'{show(step)} is not a step such as ["append", "x", 1], ["w", "x", 1] or ["r", "x", null]')
     f, name, value, *rest = step
     if not isinstance(f, str) or f.lower() not in _KINDS:

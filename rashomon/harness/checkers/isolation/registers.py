@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps, first_of_each, previous_writes
+from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps, first_of_each, latest_in_group
 from rashomon.harness.checkers.isolation.edges import Edges, make_edges
 from rashomon.harness.checkers.isolation.models import WR, WW
 from rashomon.harness.checkers.isolation.transactions import (
@@ -103,7 +103,7 @@ class Registers:
         steps, groups = self._steps_by_transaction_and_key()
         is_write, is_null = history.step_kind[steps] == WRITE, history.step_kind[steps] == READ_NULL
         values = history.step_value[steps]
-        latest = previous_writes(groups, is_write)
+        latest = latest_in_group(groups, is_write)
         if (missed := np.flatnonzero((latest != NOWHERE) & (is_null | (values != values[latest])))).size:
             yield ContradictingSteps("own write missed", (int(steps[missed[0]]), int(steps[latest[missed[0]]])))
         is_reread = (groups[1:] == groups[:-1]) & ~is_write[1:] & ~is_write[:-1]
@@ -120,7 +120,7 @@ class Registers:
         history = self.history
         steps, groups = self._steps_by_transaction_and_key()
         kinds = history.step_kind[steps]
-        reads = steps[(kinds == READ_VALUE) & (previous_writes(groups, kinds == WRITE) != NOWHERE)]
+        reads = steps[(kinds == READ_VALUE) & (latest_in_group(groups, kinds == WRITE) != NOWHERE)]
         writes = self.sources_of(reads)
         edges = make_edges(history.step_transaction[reads], history.step_transaction[writes], WW, writes)
         return edges.where((writes != NOWHERE) & happened[edges.target] & (edges.source != edges.target))

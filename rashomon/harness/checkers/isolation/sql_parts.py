@@ -15,6 +15,7 @@ from typing import Any
 from rashomon.harness.history.events import SERVER_ROLE, Event
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.sql_levels import PRIMARY, level_of_key
+from rashomon.harness.history.values import is_array
 
 
 @dataclass
@@ -113,14 +114,14 @@ def suspect_keys(transactions: Sequence[SqlTransaction]) -> Iterator[tuple[str, 
         for f, key, value in transaction.steps:
             if f == "append":
                 appends[key].append((transaction.ended, value))
-            elif f == "r" and isinstance(value, list | tuple):
+            elif f == "r" and is_array(value):
                 longest[key] = max(longest[key], value, key=len)
     for transaction in committed:
         first_steps = {key: (f, value) for f, key, value in reversed(transaction.steps)}
         for key, (f, read) in first_steps.items():
             if f != "r" or key not in appends:
                 continue
-            seen = read if isinstance(read, list | tuple) else ()
+            seen = read if is_array(read) else ()
             own = next((step[2] for step in transaction.steps if step[0] == "append" and step[1] == key), None)
             if own in longest[key][len(seen) + 1 :]:
                 yield key, "parallel-snapshot-isolation"

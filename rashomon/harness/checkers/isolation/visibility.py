@@ -15,7 +15,6 @@ transactions are stored as bit masks. To bound memory use, each pass over the gr
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple
@@ -23,8 +22,8 @@ from typing import NamedTuple
 import numpy as np
 
 from rashomon.harness.checkers.isolation.components import has_cycle, topological_order
-from rashomon.harness.checkers.isolation.cycles import CycleEdge, without_helpers
-from rashomon.harness.checkers.isolation.edges import Edges, join, make_edges
+from rashomon.harness.checkers.isolation.cycles import CycleEdge, find_path, without_helpers
+from rashomon.harness.checkers.isolation.edges import Edges, join, make_edges, same_key
 from rashomon.harness.checkers.isolation.graphs import Graph
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import ONWARD, RW, WITHOUT_RW, WR, WW
@@ -76,8 +75,7 @@ def find_reads(lists: Lists, registers: Registers, happened: Flags) -> Reads:
     known = np.flatnonzero((lists.writer != NOWHERE) & happened[lists.writer])
     end, key = lists.end_of_reads(steps), history.step_key[steps]
     last = np.searchsorted(known, end) - 1
-    has_writer = last >= 0
-    has_writer[has_writer] = lists.key[known[last[has_writer]]] == key[has_writer]
+    has_writer = same_key(lists.key[known], last, key)
     writer = np.full(len(steps), _INITIAL)
     writer[has_writer] = lists.writer[known[last[has_writer]]]
     is_known = (registers.source != NOWHERE) | (history.step_kind[registers.reads] == READ_NULL)
@@ -280,25 +278,9 @@ class _VisibilityGraph:
         direct = next((edge for edge in self._before[last] if edge.source == first), None)
         if direct is not None:
             return [direct]
-        next_edge: dict[int, CycleEdge] = {}
-        distance, queue, done = {last: 0}, deque([last]), set()
-        while queue:
-            node = queue.popleft()
-            if node == first:
-                break
-            if node in done:
-                continue
-            done.add(node)
-            for edge in self._before[node]:
-                length = distance[node] + (edge.source < self.transactions)
-                if (self._is_causal or edge.kind != WR) and length < distance.get(edge.source, length + 1):
-                    distance[edge.source] = length
-                    next_edge[edge.source] = edge
-                    if edge.source < self.transactions:
-                        queue.append(edge.source)
-                    else:
-                        queue.appendleft(edge.source)
-        path = [next_edge[first]]
-        while path[-1].target != last:
-            path.append(next_edge[path[-1].target])
-        return path
+
+        def before(node: int) -> list[tuple[int, CycleEdge]]:
+            return [(edge.source, edge) for edge in self._before[node] if self._is_causal or edge.kind != WR]
+
+        path, _ = find_path(last, first, before, self.transactions)
+        return path[::-1]

@@ -174,12 +174,8 @@ class _Worker:
         if kind == "progress":
             job.progress.explored, job.progress.open_now, job.progress.crashed_now = content
             return None
-        if kind == "bad model":
-            raise ModelError(content[0])
-        if kind == "not transferable":
-            raise NotTransferable(content[0])
-        if kind == "crashed":
-            raise RuntimeError(f"a worker process of the checker crashed:\n{content[0]}")
+        if kind == "error":
+            raise content[0]
         if kind == "value":
             job.value = content[0]
         else:
@@ -249,7 +245,7 @@ def _execute(call: JobCall, connection: Connection[Any, Any]) -> tuple[Any, ...]
     try:
         arguments = pickle.loads(call.arguments)
     except Exception as error:
-        return "not transferable", f"{type(error).__name__}: {error}"
+        return "error", NotTransferable(f"{type(error).__name__}: {error}")
 
     def report() -> None:
         connection.send(("progress", progress.explored, progress.open_now, progress.crashed_now))
@@ -264,9 +260,9 @@ def _execute(call: JobCall, connection: Connection[Any, Any]) -> tuple[Any, ...]
     except MemoryError:
         return "stopped", out_of_memory(limits), progress
     except BadInput as error:
-        return "bad model", str(error)
+        return "error", ModelError(str(error))
     except Exception:
-        return "crashed", traceback.format_exc()
+        return "error", RuntimeError(f"a worker process of the checker crashed:\n{traceback.format_exc()}")
 
 
 def _limit_memory(memory_mb: int) -> None:

@@ -58,6 +58,9 @@ class KeyPartition:
         """The limit that has stopped the search, such as `time`, or None."""
         return None if self.stopped is None else self.stopped.limit
 
+    def by_index(self) -> dict[int, HistoryOperation]:
+        return indexed(self.operations + self.failed)
+
 
 def split_by_key(record: PairedOperations, model: Model) -> list[KeyPartition]:
     """Split the operations by `model.partition`. The partitions are ordered by their first operation."""
@@ -250,7 +253,7 @@ def _search_in_processes(
                     partition = partition_by_job[job]
                     partition.progress, partition.stopped = job.progress, job.stopped
                     if job.value is not None:
-                        partition.result = job.value.with_operations(indexed(partition.operations))
+                        partition.result = job.value.with_operations(partition.by_index())
                     reporter.finished(partition)
             except Stopped as stopped:
                 for partition in _undecided(partitions):

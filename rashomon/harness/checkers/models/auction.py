@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.model import State
-from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_array
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical, is_array, show
 
 
 class _AuctionHouse(NamedTuple):

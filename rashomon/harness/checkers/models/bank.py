@@ -10,13 +10,21 @@ from typing import Any
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel, operations_by_key
-from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_array
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import check_run_by_rules
 from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, end_of, grouped, successes_of
-from rashomon.harness.history.values import show
+from rashomon.harness.history.operations import (
+    NEVER,
+    HistoryOperation,
+    PairedOperations,
+    calls_of,
+    end_of,
+    grouped,
+    successes_of,
+)
+from rashomon.harness.history.values import is_array, show
 from rashomon.harness.text import counted
 
 
@@ -86,7 +94,7 @@ class BankAccounts(RuleModel, ModelWithSignatures):
         known = {read: total for read, total in totals.items() if total is not None}
         if self.total is not None or not known:
             return self.total, None
-        transfers = (other for other in operations if other.f == "transfer" and other.type != "fail")
+        transfers = (other for other in calls_of(operations, "transfer") if other.type != "fail")
         expected = _original_total(known, min((transfer.began for transfer in transfers), default=NEVER))
         return expected, next(read for read, total in totals.items() if total == expected)
 

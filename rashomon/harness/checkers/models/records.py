@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from rashomon.harness.checkers.checker import CheckOptions, Limits
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.models.eventual_set.elements import Element, Elements, elements_of, follow_elements
+from rashomon.harness.checkers.models.eventual_set.elements import Element, Elements, follow_elements
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.records_by_id import (
     LOST,
@@ -27,6 +27,7 @@ from rashomon.harness.checkers.models.shared.convergence import (
     node_of,
     split_operations,
 )
+from rashomon.harness.checkers.models.shared.repeated_elements import elements_of
 from rashomon.harness.checkers.models.shared.signatures import is_array_or_null
 from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, failed_write_seen, invoked
 from rashomon.harness.checkers.models.traits import ModelTraits
@@ -36,7 +37,14 @@ from rashomon.harness.checkers.run.conditions import CAUGHT_UP, recorded_conditi
 from rashomon.harness.checkers.run.replica_gap import ReplicaGap
 from rashomon.harness.checkers.text.describe import called, returned, what
 from rashomon.harness.history.events import RESENT_WITHOUT_ID, Event
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events, precedes
+from rashomon.harness.history.operations import (
+    HistoryOperation,
+    PairedOperations,
+    end_of,
+    pair_events,
+    precedes,
+    successes_of,
+)
 from rashomon.harness.history.values import canonical, show
 from rashomon.harness.text import counted, join_names, list_names
 
@@ -190,7 +198,7 @@ def _possible_pages(operations: KeyOperations) -> list[HistoryOperation]:
     """Return the final lists that may be a full page: no list was ever longer, and a later create did not lengthen them."""
     size = max(len(read.result or ()) for read in operations.reads)
     full = min((read for read in operations.reads if len(read.result or ()) == size), key=end_of)
-    later = [create for create in operations.updates if create.type == "ok" and precedes(full, create)]
+    later = [create for create in successes_of(operations.updates) if precedes(full, create)]
     finals = (read for read in operations.final.reads if size and len(read.result or ()) == size)
     return [read for read in finals if any(precedes(create, read) for create in later)]
 

@@ -11,7 +11,7 @@ from rashomon.harness.checkers.models.shared.convergence import HAS_FINAL_PHASE,
 from rashomon.harness.checkers.models.shared.wording import acknowledged
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.checkers.text.describe import called, returned
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, calls_of, successes_of
 from rashomon.harness.history.values import show
 from rashomon.harness.text import counted, list_names
 
@@ -34,7 +34,7 @@ def reads_by_id(record: PairedOperations) -> bool:
 
 def read_records(record: PairedOperations) -> Iterator[ReadRecord]:
     for key in split_operations(record, READ_BACK):
-        if create := next((update for update in key.updates if update.type == "ok"), None):
+        if create := next((update for update in successes_of(key.updates)), None):
             finals = key.final.reads
             lacking = [read for read in finals if read.result != create.value] if key.final.can_prove_violation else []
             yield ReadRecord(create, lacking, next((read for read in finals if read.result == create.value), None))
@@ -43,7 +43,7 @@ def read_records(record: PairedOperations) -> Iterator[ReadRecord]:
 def has_found_a_record(record: PairedOperations) -> bool:
     """Return whether some read returned its record. Otherwise the request is more likely wrong than all records lost."""
     created = {operation.key: operation.value for operation in record.operations if operation.f != READ_BACK}
-    reads = (read for read in record.operations if read.f == READ_BACK and read.result is not None)
+    reads = (read for read in calls_of(record.operations, READ_BACK) if read.result is not None)
     return any(read.result == created.get(read.key) for read in reads)
 
 

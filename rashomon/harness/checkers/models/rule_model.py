@@ -26,7 +26,13 @@ from typing import TYPE_CHECKING, ClassVar
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.result import Finding, Omission
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, grouped, in_call_order
+from rashomon.harness.history.operations import (
+    HistoryOperation,
+    PairedOperations,
+    grouped,
+    in_call_order,
+    proof_as_json,
+)
 
 if TYPE_CHECKING:
     from rashomon.harness.checkers.limits import Budget
@@ -83,7 +89,7 @@ class RuleModel(Model):
             anomaly,
             "\n".join(filter(None, lines)),
             operations[-1].key or None,
-            [operation.as_json() for operation in operations],
+            proof_as_json(operations),
             max(operation.return_ns or operation.call_ns for operation in operations),
             minimal,
             maelstrom_gap=gap,

@@ -8,7 +8,7 @@ from typing import Any, Final
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical, is_array, show
 
 _ARRAY: Final = "array"
 """The first item of the tuple by which `canonical` represents an array."""
@@ -108,25 +108,23 @@ class Transactions(Model):
         if operation.f != TRANSACTION:
             return super().problem(operation)
         steps, results = operation.value, operation.result
-        if not isinstance(steps, list | tuple) or not steps:
+        if not is_array(steps) or not steps:
             return f"a transaction takes a non-empty list of steps as its value, not {show(steps)}"
         for step in steps:
             if not _is_step(step):
                 return f"{show(step)} is not a step of a transaction, such as [r, x, null], [w, x, 1] or [append, x, 1]"
-        if operation.type == "ok" and not (isinstance(results, list | tuple) and all(map(_is_step, results))):
+        if operation.type == "ok" and not (is_array(results) and all(map(_is_step, results))):
             return f"a transaction returns its steps with the values that were read, not {show(results)}"
         return None
 
 
 def _step_functions(operation: HistoryOperation) -> list[str]:
     """Return the function of each step. A transaction that failed has not been validated, and may have no steps."""
-    return [step[0] for step in operation.value if _is_step(step)] if isinstance(operation.value, list | tuple) else []
+    return [step[0] for step in operation.value if _is_step(step)] if is_array(operation.value) else []
 
 
 def _is_step(step: Any) -> bool:
-    return (
-        isinstance(step, list | tuple) and len(step) == 3 and step[0] in ("r", "w", "append") and type(step[1]) is str
-    )
+    return is_array(step) and len(step) == 3 and step[0] in ("r", "w", "append") and type(step[1]) is str
 
 
 def _matches_steps(steps: Sequence[Any], results: Sequence[Any]) -> bool:

@@ -27,7 +27,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.formats.jepsen import is_transaction
 from rashomon.harness.history.functions import READS, TAKES_VALUE
 from rashomon.harness.history.operations import pair_events
-from rashomon.harness.history.values import canonical
+from rashomon.harness.history.values import canonical, is_array
 
 EFFECTS_BY_LOSS = {
     "lost write": {
@@ -128,7 +128,7 @@ def _steps(operation: _Operation) -> Iterator[tuple[str, Any, Iterable[Any]]]:
 
 
 def _elements(result: Any) -> Sequence[Any]:
-    return result if isinstance(result, list | tuple) else [result]
+    return result if is_array(result) else [result]
 
 
 def _accesses_in(history: Sequence[Event], keys: set[str]) -> dict[str, list[_Access]]:

@@ -28,7 +28,7 @@ def in_queues(history: FinishedKey, model: Model) -> LossCount:
     Each indeterminate dequeue or pop may have removed one such value, and so reduces the count by one.
     """
     takes = calls_of(history.operations, *RETURNS_VALUE)
-    taken = [take for take in takes if take.type == "ok" and take.result is not None]
+    taken = [take for take in successes_of(takes) if take.result is not None]
     last_taken = max(map(end_of, taken), default=-1.0)
     if sum(take.result is None and take.began > last_taken for take in history.reads) < MIN_FINAL_READS:
         return 0, []

@@ -56,7 +56,7 @@ def in_registers(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]
             if resurrections := list(_resurrections(finished)):
                 yield from resurrections
                 continue
-            writers[None] = next((delete for delete in reversed(deletes) if delete.type == "ok"), deletes[-1])
+            writers[None] = next((delete for delete in successes_of(reversed(deletes))), deletes[-1])
         for read in reads:
             kept = writers.get(canonical(read.result))
             for holder in reads:
@@ -131,6 +131,6 @@ def _by_key(history: Sequence[Event], model: Model) -> Iterator[FinishedKey]:
         return
     for key, operations in grouped(pair_events(history).operations, attrgetter("key")).items():
         changes = [change for change in operations if model.is_change(change) and not model.pure(change)]
-        latest = {read.replica: read for read in operations if read.is_final and read.type == "ok"}
+        latest = {read.replica: read for read in successes_of(operations) if read.is_final}
         if latest:
             yield FinishedKey(key, operations, changes, list(latest.values()))

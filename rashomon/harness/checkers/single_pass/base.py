@@ -33,10 +33,10 @@ from rashomon.harness.history.operations import (
     PairedOperations,
     calls_of,
     grouped,
-    in_call_order,
     last_return_ns,
     pair_events_in_parts,
     precedes,
+    proof_as_json,
     successes_of,
 )
 from rashomon.harness.history.values import canonical, show
@@ -98,9 +98,7 @@ class SinglePassChecker(Checker):
         budget = Budget(options.limits)
         keys = operations = 0
         try:
-            for record in pair_events_in_parts(
-                history, lambda operation: operation.key, max_operations(options.limits)
-            ):
+            for record in pair_events_in_parts(history, attrgetter("key"), max_operations(options.limits)):
                 operations += len(record.operations)
                 keys += self._check_keys(record, budget, options.model)
                 del record  # otherwise it would stay in memory while the next part is read
@@ -141,21 +139,10 @@ class SinglePassChecker(Checker):
         """
         if len(self.findings) >= MAX_FINDINGS and any(finding.anomaly == anomaly for finding in self.findings):
             return
-        in_order = in_call_order(proof[:_MAX_SHOWN])
-        end = last_return_ns(in_order)
-        operations = [operation.as_json() for operation in in_order]
-        is_complete = len(proof) <= _MAX_SHOWN
+        shown, is_complete = proof[:_MAX_SHOWN], len(proof) <= _MAX_SHOWN
+        key, end = proof[0].key, last_return_ns(shown)
         self.findings.append(
-            Finding(
-                self.name,
-                anomaly,
-                sentence,
-                proof[0].key,
-                operations,
-                prefix_end=end,
-                minimal=is_complete,
-                omission=omission,
-            )
+            Finding(self.name, anomaly, sentence, key, proof_as_json(shown), end, is_complete, omission=omission)
         )
 
     def add_unwritten(

@@ -51,7 +51,7 @@ from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES, ErrorCode
 from rashomon.harness.history.message_bodies import ENVELOPE_FIELDS, describe_json, words_in
 from rashomon.harness.history.operations import HistoryOperation, grouped, indexed, pair_events
 from rashomon.harness.history.trace import Step
-from rashomon.harness.history.values import canonical, plain_text
+from rashomon.harness.history.values import canonical, is_array, plain_text
 
 _MAX_FINDINGS = 10
 _MAX_OPERATIONS = 12
@@ -184,7 +184,7 @@ class _FindingExplainer:
         omission = _unspread(finding)
         if omission is None or type(omission.value) is not int:
             return None
-        return omission.value if isinstance(self._operations[omission.read].result, list | tuple) else None
+        return omission.value if is_array(self._operations[omission.read].result) else None
 
     def _explain_update(self, finding: Finding) -> TracedCause | None:
         omission = _unspread(finding)
@@ -309,7 +309,7 @@ class ElementFields:
 
     def _explains_reads(self, operations: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> bool:
         origins = {add.value: add.replica for add in adds if add.value not in self._untraced}
-        last_reads = {read.replica: read.result for read in operations if isinstance(read.result, list | tuple)}
+        last_reads = {read.replica: read.result for read in operations if is_array(read.result)}
         unexplained = {
             node: {value for value in values if type(value) is int and origins.get(value, node) != node}
             for node, values in last_reads.items()

@@ -49,7 +49,7 @@ from rashomon.harness.history.faults import describe_undoing, find_injections
 from rashomon.harness.history.functions import DELETE, READS
 from rashomon.harness.history.operations import HistoryOperation, indexed, pair_events
 from rashomon.harness.history.tracers import tracers_in
-from rashomon.harness.history.values import show
+from rashomon.harness.history.values import is_array, show
 from rashomon.harness.text import join_names
 
 _REPEATED_WRITES = (
@@ -310,7 +310,7 @@ def _describe_result(operation: HistoryOperation) -> str:
         return f"{'accepted' if operation.result else 'rejected'} a cas from {show(operation.value[0])}"
     if operation.value is not None:
         return f"answered `{operation.f} {show(operation.value)}` with {show(operation.result)}"
-    if isinstance(operation.result, list | tuple):
+    if is_array(operation.result):
         return "returned a result without it"
     return f"returned {show(operation.result)}"
 

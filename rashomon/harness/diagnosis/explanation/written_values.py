@@ -11,7 +11,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.diagnosis.explanation.proof_messages import end_ns
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.functions import READS, SETS_VALUE
-from rashomon.harness.history.operations import HistoryOperation, grouped
+from rashomon.harness.history.operations import HistoryOperation, calls_of, grouped, successes_of
 from rashomon.harness.history.tracers import tracers_in, written_tracer
 
 LATE_REPLY_NS = 50_000_000
@@ -74,10 +74,10 @@ class WrittenValues:
         A successor must precede the observer, because a later write would replace a lost value as well.
         """
         stale = missed.observer
-        operations = [operation for operation in self._operations_by_key[stale.key] if operation.type == "ok"]
-        writes = (write for write in operations if write.f in SETS_VALUE and write.call_ns > end_ns(missed.witness))
+        operations = successes_of(self._operations_by_key[stale.key])
+        writes = (write for write in calls_of(operations, *SETS_VALUE) if write.call_ns > end_ns(missed.witness))
         current = {missed.tracer, *(self.tracer_of(write) for write in writes if end_ns(write) < stale.call_ns)}
-        reads = (read for read in operations if read.f in READS and read.replica == stale.replica)
+        reads = (read for read in calls_of(operations, *READS) if read.replica == stale.replica)
         return next(
             (read for read in reads if read.call_ns >= end_ns(stale) and current & {*tracers_in(read.result)}), None
         )
@@ -110,7 +110,7 @@ class WrittenValues:
         write = self.write_by_tracer[tracer]
         proof = filter(None, (operation_by_index.get(operation.get("index")) for operation in finding.operations))
         witnesses = (write, *(operation for operation in proof if tracer in self._seen_by(operation)))
-        earlier = (witness for witness in witnesses if witness.type == "ok" and end_ns(witness) <= observer.call_ns)
+        earlier = (witness for witness in successes_of(witnesses) if end_ns(witness) <= observer.call_ns)
         if (witness := next(earlier, None)) is None:
             return None
         seen = self._seen_by(observer)

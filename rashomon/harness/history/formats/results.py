@@ -13,7 +13,13 @@ from rashomon.harness.history.events import NEMESIS, NON_CLIENTS, Event
 from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker, take_key
 from rashomon.harness.history.formats.text import BadLine
 from rashomon.harness.history.functions import RETURNS_VALUE, TAKES_ELEMENT
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, fills_in, in_call_order
+from rashomon.harness.history.operations import (
+    HistoryOperation,
+    PairedOperations,
+    fills_in,
+    in_call_order,
+    last_position,
+)
 from rashomon.harness.history.values import canonical, show
 
 TAKES_NO_VALUE = RETURNS_VALUE | {"delete", "acquire", "release"}
@@ -134,14 +140,13 @@ def interpret_empty_queues(record: PairedOperations) -> None:
 def with_null_results(record: PairedOperations, reads: Collection[HistoryOperation]) -> PairedOperations:
     """Return a history in which some operations have instead returned null. One without a completion returns last."""
     converted, everything = set(reads), record.with_failed()
-    last_position = max(operation.ended or operation.began for operation in everything)
     last_time = max(operation.return_ns or operation.call_ns for operation in everything)
     successes = [
         structs.replace(read, type="ok", value=None, result=None, error=None, has_result=True)
         for read in everything
         if read in converted
     ]
-    for position, read in enumerate((read for read in successes if read.ended is None), last_position + 1):
+    for position, read in enumerate((read for read in successes if read.ended is None), last_position(everything) + 1):
         read.ended = position
         read.return_ns = last_time
     others = (other for other in record.operations if other not in converted)

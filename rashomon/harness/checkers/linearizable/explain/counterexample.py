@@ -22,11 +22,11 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
-from rashomon.harness.checkers.linearizable.explain.prefixes import last_position, prefix_until, return_of
+from rashomon.harness.checkers.linearizable.explain.prefixes import prefix_until, return_of
 from rashomon.harness.checkers.linearizable.explain.proof import Proof, prove
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.history.operations import HistoryOperation, with_unknown_outcome
+from rashomon.harness.history.operations import HistoryOperation, last_position, with_unknown_outcome
 
 _MAX_UNSPLIT_OPERATIONS = 200
 """A history with at most this many operations is searched as a whole. Longer histories are searched in parts."""

@@ -24,7 +24,7 @@ from rashomon.harness.checkers.models.user_model import GuardedModel, guard_mode
 from rashomon.harness.checkers.result import Finding, identity_of, is_lasting_damage, sort_findings
 from rashomon.harness.checkers.text.describe import did, seconds
 from rashomon.harness.history.gc_pause import garbage_collection_paused
-from rashomon.harness.history.operations import HistoryOperation, in_call_order, indexed, last_return_ns
+from rashomon.harness.history.operations import HistoryOperation, in_call_order, indexed, last_return_ns, proof_as_json
 from rashomon.harness.history.values import canonical
 
 _CHECKER = "linearizable"
@@ -161,8 +161,7 @@ def _findings_of_partition(
 
 
 def _finding_of_final_state(key: str, damage: Explanation) -> Finding:
-    proof = in_call_order(damage.also_named)
-    shown = [operation.as_json() for operation in proof]
+    shown = proof_as_json(damage.also_named)
     return Finding(
         _CHECKER, damage.anomaly, damage.sentence, key, shown, damage.also_named[-1].return_ns, omission=damage.omission
     )
@@ -187,11 +186,7 @@ def _view(partition: KeyPartition, model: Model, budget: Budget) -> Translation:
     """Return the operations to explain: their translation to another model, or else the partition's own operations."""
     assert partition.result is not None
     return explainer_of(model).translate(partition, budget) or Translation(
-        partition.operations,
-        partition.failed,
-        model,
-        partition.result,
-        indexed((*partition.operations, *partition.failed)),
+        partition.operations, partition.failed, model, partition.result, partition.by_index()
     )
 
 
@@ -223,7 +218,7 @@ def _finding(
         anomaly=explanation.anomaly,
         sentence=explanation.sentence + not_minimal,
         key=key,
-        operations=[operation.as_json() for operation in in_call_order(by_index.values())],
+        operations=proof_as_json(by_index.values()),
         # The proof can end later: only a later read may reveal which value an append extended.
         prefix_end=last_return_ns([failing, *_evidence(view, proof)]),
         minimal=proof.is_minimal,

@@ -27,11 +27,6 @@ def return_of(operation: HistoryOperation) -> int:
     return -1 if operation.ended is None else operation.ended
 
 
-def last_position(operations: Sequence[HistoryOperation]) -> int:
-    """Return the position of the last event of the operations."""
-    return max((operation.ended or operation.began for operation in operations), default=0)
-
-
 def interval_of(operations: Sequence[HistoryOperation]) -> tuple[int, int]:
     """Return the positions of the first call and the last return."""
     return min(operation.began for operation in operations), max(map(return_of, operations))

@@ -82,9 +82,7 @@ def prove(
         and not (has_weakened and explainer.names_all_operations)
         and explainer.is_small_proof(named, operations)
     ):
-        alone = [
-            operation for operation in named if operation.type == "ok" and explainer.saw_too_many(operation, operations)
-        ]
+        alone = [operation for operation in successes_of(named) if explainer.saw_too_many(operation, operations)]
         return Proof(alone[:1] or named, True, alone[:1] or successes_of(named))
     end = max(map(return_of, [failing, *([] if result.failing_operation else named)]))
 
@@ -110,8 +108,8 @@ def prove(
         candidates = as_recorded(named) if is_named else history
         certain = [
             operation
-            for operation in candidates
-            if operation.type == "ok" and end_of(operation) <= end and operation.index not in recorded
+            for operation in successes_of(candidates)
+            if end_of(operation) <= end and operation.index not in recorded
         ]
         certain.sort(key=lambda operation: explainer.rank_candidate(operation, failing, is_named))
         core = explainer.find_core(history, certain, end, budget)

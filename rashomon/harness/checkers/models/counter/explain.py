@@ -25,7 +25,14 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import fact, timeline
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, did, via, what, who
-from rashomon.harness.history.operations import HistoryOperation, end_of, in_call_order, precedes
+from rashomon.harness.history.operations import (
+    HistoryOperation,
+    calls_of,
+    end_of,
+    in_call_order,
+    precedes,
+    successes_of,
+)
 from rashomon.harness.history.values import show
 
 _MAX_LISTED = 4
@@ -41,9 +48,7 @@ class CounterExplainer(ModelExplainer[Model]):
 
     def explain(self, violation: Violation) -> Explanation:
         """Explain why a sum is wrong. Tries the simplest explanations first, and returns the first that applies."""
-        observers = [
-            operation for operation in violation.core if operation.type == "ok" and operation.result is not None
-        ]
+        observers = [operation for operation in successes_of(violation.core) if operation.result is not None]
         observers.sort(key=end_of, reverse=True)
         adds = nonzero_adds(violation.known)
         explanation = (
@@ -112,9 +117,7 @@ def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Expla
     retry.
     """
     unknown = [
-        operation
-        for operation in violation.known
-        if operation.f == "add" and operation.type == "info" and operation.value > 0
+        operation for operation in calls_of(violation.known, "add") if operation.type == "info" and operation.value > 0
     ]
     repeated = find_explaining(violation, unknown) if unknown else []
     hints = [f"{what(add)} began at {called(add)} and may have been applied twice." for add in repeated]
@@ -247,8 +250,8 @@ def _no_adds_fit(violation: Violation) -> Explanation:
     late = violation.last
     adds = [
         operation
-        for operation in violation.known
-        if operation.f == "add" and operation.result is not None and operation not in violation.core
+        for operation in calls_of(violation.known, "add")
+        if operation.result is not None and operation not in violation.core
     ]
     concurrent_adds = [add for add in adds if not precedes(add, late)][:_MAX_ADDS_NAMED] if not violation.others else []
     others = [*violation.others, *concurrent_adds]

@@ -29,7 +29,7 @@ from rashomon.harness.checkers.models.counter.model import have_one_sign, nonzer
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import fast as register
 from rashomon.harness.checkers.models.shared.monotonic import MonotonicSteps
-from rashomon.harness.history.operations import HistoryOperation, indexed
+from rashomon.harness.history.operations import HistoryOperation, calls_of, indexed, successes_of
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
@@ -53,9 +53,7 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
             original[operation.index] for operation in register.linearize(_as_register(operations, budget), 0, budget)
         ]
         without_effect = [
-            operation
-            for operation in operations
-            if operation.type == "ok" and operation.value == 0 and operation.result is None
+            operation for operation in successes_of(operations) if operation.value == 0 and operation.result is None
         ]
         return merge_orders([order, without_effect])
     counter = _Counter(operations, next(iter(amounts), 1), budget)
@@ -64,7 +62,7 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
 
 
 def _amounts(operations: Sequence[HistoryOperation]) -> set[int]:
-    return {operation.value for operation in operations if operation.f == "add"} - {0}
+    return {operation.value for operation in calls_of(operations, "add")} - {0}
 
 
 class _Counter:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from rashomon.harness.checkers.models.model import State
 from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_integer, is_integer_or_null
 from rashomon.harness.checkers.models.traits import ModelTraits
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, calls_of
 from rashomon.harness.history.values import show
 
 
@@ -53,7 +53,7 @@ class Counter(ModelWithSignatures):
 
 
 def nonzero_adds(operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
-    return [operation for operation in operations if operation.f == "add" and operation.value]
+    return [operation for operation in calls_of(operations, "add") if operation.value]
 
 
 def have_one_sign(adds: Sequence[HistoryOperation]) -> bool:

@@ -83,11 +83,7 @@ class CounterChecker(SinglePassChecker):
         # proof.
         sign = 1 if low else -1
         preceding_adds = [add for add in history.ok("add") if add.value * sign > 0 and precedes(add, read)]
-        bound = (
-            lower_bound - returned_adds.positive(read.began)
-            if low
-            else upper_bound - returned_adds.negative(read.began)
-        )
+        bound = (lower_bound if low else upper_bound) - sum(add.value for add in preceding_adds)
         proof = [read]
         for add in sorted(preceding_adds, key=lambda add: -abs(add.value)):
             if (bound - read.result) * sign > 0:

@@ -8,16 +8,9 @@ from typing import NamedTuple
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.shared.convergence import KeyOperations
+from rashomon.harness.checkers.models.shared.repeated_elements import elements_of
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
-
-_CANONICAL_TYPES = frozenset({int, str})
-
-
-def elements_of(read: HistoryOperation) -> set[Hashable]:
-    """Return the elements that a successful read returned, in canonical form. Null counts as the empty set."""
-    values = read.result or ()
-    return set(values if _CANONICAL_TYPES.issuperset(map(type, values)) else map(canonical, values))
 
 
 @dataclass

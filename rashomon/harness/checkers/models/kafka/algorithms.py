@@ -27,6 +27,7 @@ from rashomon.harness.checkers.models.kafka.steps import (
     SendStep,
     Step,
     all_steps,
+    of_kind,
 )
 from rashomon.harness.checkers.models.rule_model import RuleModel
 from rashomon.harness.checkers.result import CheckResult, sort_findings
@@ -42,14 +43,15 @@ def check_logs(
     steps = all_steps(budget.checking(in_call_order(record.with_failed())))
     findings = Findings(model)
     logs = Logs(findings)
-    logs.add_sends(budget.checking(steps))
-    logs.add_polls(budget.checking(steps))
+    logs.add_sends(budget.checking(of_kind(steps, SendStep)))
+    logs.add_polls(budget.checking(of_kind(steps, PollStep)))
     logs.check_origins()
     ClientOrder(logs, findings).check(budget.checking(steps))
     check_committed_offsets(steps, logs, findings)
     unseen = LostMessages(steps, logs, findings).check(budget, final_polls_are_complete)
-    sent = sum(isinstance(step, SendStep) and step.operation.type == "ok" for step in steps)
-    polls = sum(isinstance(step, PollStep) and step.operation.type == "ok" for step in steps)
+    sent, polls = (
+        sum(step.operation.type == "ok" for step in steps if isinstance(step, kind)) for kind in (SendStep, PollStep)
+    )
     keys = sum(bool(log.send_by_message or log.entry_by_offset) for log in logs.by_key.values())
     statistics = {"keys": keys, "sent": sent, "polls": polls, "anomalies": findings.counts}
     summary = f"{counted(sent, 'acknowledged message')} in {counted(keys, 'log')}"
@@ -88,7 +90,7 @@ def _unseen_doubt(unseen: Sequence[SendStep], steps: Sequence[Step], record: Pai
         if record.is_from_run
         else "end the test with final polls that read each log from its start to its end"
     )
-    if unrecorded := sum(isinstance(step, PollStep) and step.lacks_response for step in steps):
+    if unrecorded := sum(poll.lacks_response for poll in of_kind(steps, PollStep)):
         advice = (
             f"{counted(unrecorded, 'poll')} completed without a recorded response; record the responses, or keep "
             "Maelstrom's history.txt, which has them, next to its history.edn"
@@ -202,9 +204,9 @@ def check_committed_offsets(steps: Sequence[Step], logs: Logs, findings: Finding
     """
     polled_by_key: dict[str, float] = {}
     """The highest offset that the polls so far may have committed."""
-    polls = [step for step in steps if isinstance(step, PollStep)]
+    polls = of_kind(steps, PollStep)
     polls.reverse()
-    assigns = [step for step in steps if isinstance(step, AssignStep) and step.committed_by_key]
+    assigns = [assign for assign in of_kind(steps, AssignStep) if assign.committed_by_key]
     for assign in sorted(assigns, key=lambda assign: end_of(assign.operation)):
         while polls and polls[-1].operation.began < end_of(assign.operation):
             poll = polls.pop()

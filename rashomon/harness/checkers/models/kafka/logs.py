@@ -10,7 +10,7 @@ from functools import cached_property
 from itertools import pairwise
 
 from rashomon.harness.checkers.models.kafka.explain import Findings, KnownEntry
-from rashomon.harness.checkers.models.kafka.steps import PollStep, SendStep, Step
+from rashomon.harness.checkers.models.kafka.steps import PollStep, SendStep
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
 
@@ -54,10 +54,8 @@ class Logs:
         self.by_key: dict[str, KnownLog] = defaultdict(KnownLog)
         self._findings = findings
 
-    def add_sends(self, steps: Iterable[Step]) -> None:
-        for send in steps:
-            if not isinstance(send, SendStep):
-                continue
+    def add_sends(self, sends: Iterable[SendStep]) -> None:
+        for send in sends:
             log, message = self.by_key[send.key], canonical(send.message)
             if send.operation.type == "fail":
                 log.failed_send_by_message.setdefault(message, send)
@@ -66,12 +64,11 @@ class Logs:
             if send.offset is not None:
                 self._place(log, KnownEntry(send.key, send.offset, send.message, message, send.operation, is_sent=True))
 
-    def add_polls(self, steps: Iterable[Step]) -> None:
-        for poll in steps:
-            if isinstance(poll, PollStep):
-                for key, pairs in poll.pairs_by_key.items():
-                    for offset, message in pairs:
-                        self._add_polled(key, offset, message, poll.operation)
+    def add_polls(self, polls: Iterable[PollStep]) -> None:
+        for poll in polls:
+            for key, pairs in poll.pairs_by_key.items():
+                for offset, message in pairs:
+                    self._add_polled(key, offset, message, poll.operation)
 
     def _add_polled(self, key: str, offset: int, message: object, poll: HistoryOperation) -> None:
         log, identity = self.by_key[key], canonical(message)

@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.kafka.explain import Findings
 from rashomon.harness.checkers.models.kafka.logs import Logs
-from rashomon.harness.checkers.models.kafka.steps import ASSIGN, POLL_ALL, AssignStep, PollStep, SendStep, Step
-from rashomon.harness.history.operations import NEVER, end_of, precedes
+from rashomon.harness.checkers.models.kafka.steps import ASSIGN, POLL_ALL, AssignStep, PollStep, SendStep, Step, of_kind
+from rashomon.harness.history.operations import NEVER, calls_of, end_of, precedes
 from rashomon.harness.history.values import canonical
 
 
@@ -50,11 +50,11 @@ def _whole_logs(steps: Iterable[Step]) -> dict[str, _WholeLog]:
 
 def _appended(steps: Sequence[Step]) -> list[SendStep]:
     """Return the sends that were acknowledged, and those with an unknown outcome whose message a poll has returned."""
-    sends = [step for step in steps if isinstance(step, SendStep)]
+    sends = of_kind(steps, SendStep)
     uncertain = {(send.key, canonical(send.message)): send for send in sends if send.operation.type == "info"}
     appended = [send for send in sends if send.operation.type == "ok"]
-    for poll in steps if uncertain else ():
-        for key, pairs in poll.pairs_by_key.items() if isinstance(poll, PollStep) else ():
+    for poll in of_kind(steps, PollStep) if uncertain else ():
+        for key, pairs in poll.pairs_by_key.items():
             for offset, message in pairs:
                 if (send := uncertain.pop((key, canonical(message)), None)) is not None:
                     appended.append(send._replace(offset=offset))
@@ -80,7 +80,7 @@ class LostMessages:
         self._whole_logs = _whole_logs(steps)
         # Any replica that did not refuse to answer may be the only one that has a message.
         operations = (step.operation for step in steps)
-        replicas = {read.replica for read in operations if read.f == POLL_ALL and read.type != "fail"}
+        replicas = {read.replica for read in calls_of(operations, POLL_ALL) if read.type != "fail"}
         self._final_poll_by_key = {
             key: min(whole.last_by_replica.values(), key=_began)
             for key, whole in self._whole_logs.items()
@@ -154,7 +154,7 @@ def _furthest_polls(steps: Sequence[Step]) -> dict[str, tuple[int, PollStep]]:
     The result is empty if clients choose the offsets, because they may start anywhere. Polls count only until a poll does
     not succeed, because that poll may have consumed and committed messages which the history does not show.
     """
-    polls = [step for step in steps if isinstance(step, PollStep) and step.operation.f != POLL_ALL]
+    polls = [poll for poll in of_kind(steps, PollStep) if poll.operation.f != POLL_ALL]
     if any(poll.start_by_key is not None for poll in polls):
         return {}
     first_failure = min((_began(poll) for poll in polls if poll.operation.type != "ok"), default=NEVER)

@@ -21,7 +21,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from rashomon.harness.history.operations import TXN, HistoryOperation, with_unknown_outcome
 from rashomon.harness.history.values import show
@@ -61,6 +61,9 @@ class AssignStep(NamedTuple):
 Step = SendStep | PollStep | AssignStep
 
 
+_Kind = TypeVar("_Kind")
+
+
 class Malformed(Exception):
     """An operation has the wrong shape. The message says which shape is expected."""
 
@@ -95,6 +98,10 @@ def all_steps(operations: Iterable[HistoryOperation]) -> list[Step]:
         with suppress(Malformed):
             steps += steps_of(operation)
     return steps
+
+
+def of_kind(steps: Iterable[Step], kind: type[_Kind]) -> list[_Kind]:
+    return [step for step in steps if isinstance(step, kind)]
 
 
 def highest_offsets(response: Any) -> dict[str, int]:

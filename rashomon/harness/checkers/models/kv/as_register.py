@@ -33,7 +33,7 @@ from msgspec.structs import replace
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
 from rashomon.harness.history.operations import HistoryOperation, in_call_order, indexed
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical, is_array, show
 
 _Text = str | tuple[Any, ...]
 """A string, or the items of an array."""
@@ -255,7 +255,7 @@ def _text(value: Any) -> _Text | None:
     """Return a string unchanged, and a flat array as a tuple of its items. Return None for any other value."""
     if isinstance(value, str):
         return value
-    if isinstance(value, list | tuple):
+    if is_array(value):
         items = tuple(map(canonical, value))
         return None if any(isinstance(item, tuple) for item in items) else items
     return None

@@ -109,7 +109,7 @@ class KeyValueExplainer(OneValueExplainer[KeyValue]):
             dataclasses.replace(
                 result, proof=[operation for operation in key.operations if operation.index in in_proof]
             ),
-            indexed((*partition.operations, *partition.failed)),
+            partition.by_index(),
             key,
         )
 

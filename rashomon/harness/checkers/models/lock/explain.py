@@ -248,12 +248,10 @@ def _assumption(violation: Violation) -> str:
 
 def _wrong_rejection(violation: Violation) -> Explanation | None:
     """Explain an acquire that was rejected although the lock was free."""
-    rejected = next(
-        (operation for operation in violation.core if operation.f == "acquire" and operation.result is False), None
-    )
+    rejected = next((operation for operation in calls_of(violation.core, "acquire") if operation.result is False), None)
     if rejected is None:
         return None
-    others = [operation for operation in violation.core if operation is not rejected and operation.type == "ok"]
+    others = [operation for operation in successes_of(violation.core) if operation is not rejected]
     freed = [operation for operation in unrejected(others, "release") if precedes(operation, rejected)]
     if freed:
         last = max(freed, key=end_of)

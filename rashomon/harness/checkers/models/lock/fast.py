@@ -40,7 +40,7 @@ from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, ModelAlgorithms
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.history.operations import NEVER, HistoryOperation, begin_of, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, begin_of, calls_of, end_of, successes_of
 from rashomon.harness.history.values import canonical
 
 
@@ -118,9 +118,9 @@ class _Lock:
 
     def may_be_released_in(self, proof: Sequence[HistoryOperation]) -> bool:
         """Return whether an indeterminate release could end a hold that has no release within the proof."""
-        successful = [operation for operation in proof if operation.type == "ok" and operation.result is not False]
-        released = {canonical(operation.value) for operation in successful if operation.f == "release"}
-        acquired = {canonical(operation.value) for operation in successful if operation.f == "acquire"}
+        successful = [operation for operation in successes_of(proof) if operation.result is not False]
+        released = {canonical(operation.value) for operation in calls_of(successful, "release")}
+        acquired = {canonical(operation.value) for operation in calls_of(successful, "acquire")}
         return not (acquired - released).isdisjoint(self.indeterminate_releases)
 
     def linearize(self) -> list[HistoryOperation]:

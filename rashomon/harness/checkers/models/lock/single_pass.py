@@ -125,10 +125,11 @@ class LockChecker(SinglePassChecker):
     def _check_tokens(self, acquires: list[HistoryOperation]) -> None:
         with_token = [acquire for acquire in acquires if is_number(acquire.result)]
         by_return = sorted(with_token, key=end_of)
+        returns = list(map(end_of, by_return))
         # Entry `i` has the greatest token among the first `i` acquires that returned.
         greatest_so_far = [None, *accumulate(by_return, partial(max, key=attrgetter("result")))]
         for acquire in with_token:
-            greatest = greatest_so_far[bisect_left(by_return, acquire.began, key=end_of)]
+            greatest = greatest_so_far[bisect_left(returns, acquire.began)]
             if greatest is not None and acquire.result <= greatest.result:
                 self.count("tokens_back")
                 twice = acquire.result == greatest.result

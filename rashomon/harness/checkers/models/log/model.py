@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import State
-from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_array, is_integer_or_null
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_integer_or_null
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical
+from rashomon.harness.history.values import canonical, is_array
 
 
 class Log(ModelWithSignatures):

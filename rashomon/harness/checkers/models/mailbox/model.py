@@ -8,12 +8,12 @@ from rashomon.harness.checkers.models.model import State
 from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_boolean
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical
+from rashomon.harness.history.values import canonical, is_array
 
 
 def _is_listing(result: object) -> bool:
-    return isinstance(result, list | tuple) and all(
-        isinstance(entry, list | tuple) and len(entry) == 2 and isinstance(entry[1], bool) for entry in result
+    return is_array(result) and all(
+        is_array(entry) and len(entry) == 2 and isinstance(entry[1], bool) for entry in result
     )
 
 

@@ -9,7 +9,7 @@ from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import Disagreement
 from rashomon.harness.checkers.models.shared.wording import action, format_finding
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
-from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes, successes_of
 from rashomon.harness.history.values import canonical, show
 
 
@@ -58,7 +58,7 @@ class MailboxChecker(SinglePassChecker):
             for listing in history.ok("list")
         ]
         sends, marks = history.ok("send"), history.possible("mark")
-        successful = [mark for mark in marks if mark.type == "ok" and mark.result is True]
+        successful = [mark for mark in successes_of(marks) if mark.result is True]
         self.count("sent", len(sends))
         self.count("marked", len(successful))
         self._find_missing_mail(sends, listings)

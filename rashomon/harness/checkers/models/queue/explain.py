@@ -18,7 +18,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
-from rashomon.harness.checkers.models.shared.wording import action, fact, timeline
+from rashomon.harness.checkers.models.shared.wording import action, fact, how_often, timeline
 from rashomon.harness.checkers.result import Omission
 from rashomon.harness.checkers.text.describe import called, did
 from rashomon.harness.history.operations import (
@@ -76,11 +76,8 @@ class QueueExplainer(ModelExplainer[QueueOrStack]):
 
 
 def _from_nowhere(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
-    for take in takes:
-        explanation = explain_unwritten_value(violation, take, take.result, put, did_by(take))
-        if explanation is not None:
-            return explanation
-    return None
+    explanations = (explain_unwritten_value(violation, take, take.result, put, did_by(take)) for take in takes)
+    return next(filter(None, explanations), None)
 
 
 def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
@@ -91,12 +88,11 @@ def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: s
         in_time = [put for put in puts if any(not precedes(taker, put) for taker in takers)]
         if len(takers) > len(in_time):
             by_then = " by then" if len(in_time) < len(puts) else ""
-            often = "once" if len(in_time) == 1 else f"{len(in_time)} times"
             return Explanation(
                 "dequeued twice" if put == "enqueue" else "popped twice",
                 f"A value was {_TAKEN[put]} more often than it was {_PUT[put]}.",
                 *timeline(takers[:4]),
-                f"The value was {_PUT[put]} only {often}{by_then}.",
+                f"The value was {_PUT[put]} only {how_often(len(in_time))}{by_then}.",
             )
     return None
 

@@ -8,7 +8,14 @@ from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.models.shared.emptiness import suffix_minima
-from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, format_finding, timeline
+from rashomon.harness.checkers.models.shared.wording import (
+    acknowledged,
+    action,
+    fact,
+    format_finding,
+    how_often,
+    timeline,
+)
 from rashomon.harness.checkers.result import CheckResult, Omission
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.events import Event
@@ -94,9 +101,9 @@ class QueueChecker(SinglePassChecker):
                     "A value was dequeued more often than it was enqueued.",
                     fact(earlier[value][0])
                     if len(possible) == 1
-                    else f"The value {show(dequeue.result)} had already been dequeued {_times(len(possible))}.",
+                    else f"The value {show(dequeue.result)} had already been dequeued {how_often(len(possible))}.",
                     fact(dequeue),
-                    f"The value was enqueued only {_times(len(possible))}.",
+                    f"The value was enqueued only {how_often(len(possible))}.",
                 )
                 self.add_finding("dequeued twice", sentence, [dequeue, *earlier[value], *possible])
 
@@ -176,7 +183,3 @@ def describe_loss(missing: Sequence[HistoryOperation], empty: HistoryOperation, 
         f"In total, {len(missing)} values are missing from this queue." if len(missing) > 1 else "",
         f"Dequeues with an unknown outcome may have removed {takers} of them." if takers else "",
     )
-
-
-def _times(count: int) -> str:
-    return "once" if count == 1 else f"{count} times"

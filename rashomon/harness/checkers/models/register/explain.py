@@ -33,7 +33,7 @@ class RegisterExplainer(OneValueExplainer[Register]):
         return sentences.explain(violation)
 
     def translate(self, partition: KeyPartition, budget: Budget) -> Translation | None:
-        originals = indexed((*partition.operations, *partition.failed))
+        originals = partition.by_index()
         if not any(operation.f == DELETE for operation in originals.values()):
             return None
         assert partition.result is not None

@@ -8,11 +8,11 @@ from typing import Any
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.models.model import State
-from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_array, is_boolean
+from rashomon.harness.checkers.models.shared.signatures import ModelWithSignatures, is_boolean
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.functions import DELETE
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, json_value
+from rashomon.harness.history.values import canonical, is_array, json_value
 
 
 def _is_pair(value: Any) -> bool:

@@ -47,7 +47,7 @@ from rashomon.harness.history.operations import (
     in_call_order,
     precedes,
 )
-from rashomon.harness.history.values import show
+from rashomon.harness.history.values import canonical, show
 
 _NONE = object()  # stands for "no value", since None is a valid register value
 
@@ -177,7 +177,7 @@ class _Explainer:
     def from_nowhere(self) -> Explanation | None:
         """Explain a value that was seen although no successful operation wrote it."""
         for observer in self.observers:
-            (value,) = observed_values(observer)
+            value = _seen_value(observer)
             if value == self.initial or value in self.writers_by_value:
                 continue
             for attempt in (*self.failed, *filter(is_failed_cas, self.history)):
@@ -212,7 +212,7 @@ class _Explainer:
     def from_the_future(self) -> Explanation | None:
         """Explain a value that was seen before its write was invoked."""
         for observer in self.observers:
-            (value,) = observed_values(observer)
+            value = _seen_value(observer)
             writers = self._writers_in_history(value)
             witness = self._witness_of(observer)
             if value == self.initial or not writers or witness is None:
@@ -275,7 +275,7 @@ class _Explainer:
         early, late = in_call_order(core)
         if not precedes(early, late) or not _is_observer(late) or is_failed_cas(late):
             return None
-        (value,) = observed_values(late)
+        value = _seen_value(late)
         if value not in self.repeated:
             return None
         shown = show(_seen_json(late))
@@ -301,7 +301,7 @@ class _Explainer:
         rejected = next((operation for operation in reversed(self.proof) if is_failed_cas(operation)), None)
         if rejected is None:
             return None
-        (expected,) = observed_values(rejected)
+        expected = _seen_value(rejected)
         writer = self.proof_writer_by_value.get(expected)
         shown = show(rejected.value[0])
         observers = [observer for observer in self.observers if observer is not writer]
@@ -320,7 +320,7 @@ class _Explainer:
         for operation in self.proof:
             if operation.f != "cas" or is_failed_cas(operation):
                 continue
-            (value,) = observed_values(operation)
+            value = _seen_value(operation)
             other = first_from.setdefault(value, operation)
             if other is not operation:
                 is_append = self.original(operation).f == "append"
@@ -342,9 +342,7 @@ class _Explainer:
         """
         for operation in self.observers:
             cycle = [operation]
-            while (
-                writer := self.proof_writer_by_value.get(observed_values(cycle[-1])[0])
-            ) is not None and writer.f == "cas":
+            while (writer := self.proof_writer_by_value.get(_seen_value(cycle[-1]))) is not None and writer.f == "cas":
                 if writer in cycle:
                     return self._explain_cycle(cycle[cycle.index(writer) :])
                 cycle.append(writer)
@@ -379,7 +377,7 @@ class _Explainer:
     def stale_value_or_reversed_order(self) -> Explanation | None:
         """Explain a value that was seen after another value had replaced it."""
         for late in sorted(self.observers, key=begin_of, reverse=True):
-            (old,) = observed_values(late)
+            old = _seen_value(late)
             for writer in reversed(self.proof):
                 if not is_writer(writer) or writer is late or written_value(writer) == old:
                     continue
@@ -403,7 +401,7 @@ class _Explainer:
         return None
 
     def _observers_of(self, value: Hashable) -> list[HistoryOperation]:
-        return [operation for operation in self.observers if observed_values(operation)[0] == value]
+        return [operation for operation in self.observers if _seen_value(operation) == value]
 
     def _cas_chain(self, value: Hashable) -> list[Hashable]:
         """Return the value and its predecessors along successful cas operations.
@@ -412,7 +410,7 @@ class _Explainer:
         """
         chain = [value]
         while (writer := self.proof_writer_by_value.get(chain[-1])) is not None and writer.f == "cas":
-            (replaced,) = observed_values(writer)
+            replaced = _seen_value(writer)
             if replaced in chain:
                 break
             chain.append(replaced)
@@ -492,7 +490,7 @@ class _Explainer:
         )
 
     def _replaced(self, older_writer: HistoryOperation, writer: HistoryOperation) -> bool:
-        return writer.f == "cas" and observed_values(writer)[0] == written_value(older_writer)
+        return writer.f == "cas" and _seen_value(writer) == written_value(older_writer)
 
     def _first_observer(self, value: Hashable, late: HistoryOperation) -> HistoryOperation | None:
         """Return the first operation in the whole history that saw the value and returned before `late` was invoked, if
@@ -517,9 +515,7 @@ class _Explainer:
             return "stale read", ""  # the same value may come from another write
         came_after = self._order_of_values(writer)
         seen = [
-            (operation, came_after(observed_values(operation)[0]))
-            for operation in self.history
-            if _is_observer(operation)
+            (operation, came_after(_seen_value(operation))) for operation in self.history if _is_observer(operation)
         ]
         final_reads = self.final_reads
         until = late.began if final_reads is None else min(late.began, final_reads)
@@ -547,8 +543,8 @@ class _Explainer:
         """
         known: dict[Hashable, bool | None] = {written_value(writer): True}
         before: HistoryOperation | None = writer
-        while before is not None and before.f == "cas" and observed_values(before)[0] not in known:
-            (value,) = observed_values(before)
+        while before is not None and before.f == "cas" and _seen_value(before) not in known:
+            value = _seen_value(before)
             known[value] = False
             before = self._only_writer(value)
 
@@ -561,7 +557,7 @@ class _Explainer:
                 elif only is not None and only.f == "cas":
                     known[value] = None  # in case the cas operations form a cycle
                     chain.append((value, only))
-                    (value,) = observed_values(only)
+                    value = _seen_value(only)
                 elif value != self.initial and all(precedes(writer, operation) for operation in writers):
                     known[value] = True
                 else:
@@ -592,7 +588,7 @@ class _Explainer:
         operations in `opposite` show the reverse order.
         """
         first, second = opposite
-        (old,) = observed_values(late)
+        old = _seen_value(late)
         value, other_value = show(_seen_json(late)), show(_json_in(early, new))
         derived = ""
         if old not in (*observed_values(first), *([written_value(first)] if is_writer(first) else [])):
@@ -624,6 +620,10 @@ def _is_observer(operation: HistoryOperation) -> bool:
 def _seen_json(operation: HistoryOperation) -> Any:
     """Return the value that a read returned or a cas expected, in its original JSON form."""
     return operation.result if operation.f == "read" else operation.value[0]
+
+
+def _seen_value(operation: HistoryOperation) -> Hashable:
+    return canonical(_seen_json(operation))
 
 
 def _written_json(operation: HistoryOperation) -> Any:

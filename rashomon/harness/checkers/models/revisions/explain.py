@@ -225,11 +225,7 @@ def _anomaly(violation: Violation, key: str, first: HistoryOperation, second: Hi
     if modified == changed:
         was_put = any(_may_put(operation, key) and written(operation) == value for operation in history)
         return "value changed" if was_put else "value from nowhere"
-    others = [
-        operation
-        for operation in history
-        if operation.type == "ok" and operation is not first and _is_about(operation, key)
-    ]
+    others = [operation for operation in successes_of(history) if operation is not first and _is_about(operation, key)]
     if any(
         _seen(operation, key)[1] >= changed or (is_change(operation) and revision_of(operation) > changed)
         for operation in others

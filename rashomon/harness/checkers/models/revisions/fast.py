@@ -37,8 +37,9 @@ from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from heapq import heappop, heappush
-from itertools import product
+from itertools import accumulate, product
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -159,10 +160,10 @@ class _ObservedRevisions:
                 self.contradict("the store began at a later revision", operation)
             elif not only_read and self.changes.setdefault(revision, operation) is not operation:
                 self.contradict("two changes had one revision", self.changes[revision], operation)
-        self.first_returns: list[HistoryOperation] = list(self.order)
+        self.first_returns: list[HistoryOperation] = list(accumulate(reversed(self.order), partial(min, key=end_of)))[
+            ::-1
+        ]
         """`first_returns[i]` is the operation in `order[i:]` that returned first."""
-        for index in range(len(self.order) - 2, -1, -1):
-            self.first_returns[index] = min(self.order[index], self.first_returns[index + 1], key=end_of)
         self.readings: dict[int, _Reading] = {}
         """The observed changes that no acknowledged operation made, by revision. A response reveals such a change by
         giving its revision as the last change of a key.
@@ -412,7 +413,7 @@ class _Comparison:
             )
 
     def _contradict(self, reason: str, *operations: HistoryOperation | None) -> None:
-        self._history.contradict(reason, *(operation for operation in operations if operation is not None))
+        self._history.contradict(reason, *filter(None, operations))
 
 
 def _is_outdated(modified: int, known: _KeyState) -> bool:

@@ -7,10 +7,10 @@ from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.checkers.models.shared.signatures import is_array, is_integer
+from rashomon.harness.checkers.models.shared.signatures import is_integer
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, describe_unexpected_value, show
+from rashomon.harness.history.values import canonical, describe_unexpected_value, is_array, show
 
 _TOO_MANY_CHANGES = "the revision is too low for the number of changes made by then"
 

@@ -23,17 +23,17 @@ from msgspec.structs import replace
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.search import SearchResult, Turns, search_any
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, calls_of
 from rashomon.harness.history.values import canonical
 
 
 def search_set(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:
     """Search for a linearization of a set's history. Ends without a result if it finds none."""
-    adds = Counter(canonical(operation.value) for operation in operations if operation.f == "add")
+    adds = Counter(canonical(operation.value) for operation in calls_of(operations, "add"))
     indeterminate_adds = {
         element: operation
-        for operation in operations
-        if operation.f == "add" and operation.ended is None and adds[element := canonical(operation.value)] == 1
+        for operation in calls_of(operations, "add")
+        if operation.ended is None and adds[element := canonical(operation.value)] == 1
     }
     if not indeterminate_adds:
         return

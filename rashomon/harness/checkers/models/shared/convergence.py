@@ -131,7 +131,7 @@ def _find_final_reads(
 def _is_standby(replica: str, operations: Sequence[HistoryOperation], f: str) -> bool:
     """Return whether a replica responds, but only to refuse. Over HTTP, it may also pass updates on to the primary."""
     own = [operation for operation in operations if operation.replica == replica]
-    served = {operation.f for operation in own if operation.type == "ok"}
+    served = {operation.f for operation in successes_of(own)}
     errors = map(OperationError.parse, {operation.error for operation in own if operation.error})
     return f not in served and any(error.is_refusal and (error.has_response or not served) for error in errors)
 
@@ -160,7 +160,7 @@ def _expected_nodes(
         return []
     # A process ends with an operation whose outcome is unknown, and a new process takes over its node.
     last_operations = {operation.process: operation for operation in operations}
-    readers = {operation.process for operation in operations if operation.f == f}
+    readers = {operation.process for operation in calls_of(operations, f)}
     return [
         node_of(last)
         for process, last in last_operations.items()

@@ -41,10 +41,9 @@ from msgspec.structs import replace
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import algorithms_of
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
-from rashomon.harness.checkers.linearizable.explain.prefixes import last_position
 from rashomon.harness.checkers.linearizable.search import SearchResult, Turns
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
-from rashomon.harness.history.operations import HistoryOperation, end_of, indexed, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, indexed, last_position, precedes
 from rashomon.harness.history.values import canonical
 
 _EFFORT_PER_TURN = 200_000

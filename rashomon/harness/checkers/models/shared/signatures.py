@@ -7,7 +7,7 @@ from typing import Any, ClassVar
 
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import describe_unexpected_value, show
+from rashomon.harness.history.values import describe_unexpected_value, is_array, show
 
 Expectations = dict[str, tuple[Callable[[Any], bool], str]]
 """By function, a predicate and the beginning of the message for whatever fails it, such as `a read returns an array`."""
@@ -30,10 +30,6 @@ class ModelWithSignatures(Model):
         if has_result and (expected := self.result_types.get(f)) and not expected[0](result):
             return f"{expected[1]}, not {show(result)}"
         return None if f in self.functions else super().problem(operation)
-
-
-def is_array(value: Any) -> bool:
-    return isinstance(value, list | tuple)
 
 
 def is_array_or_null(value: Any) -> bool:

@@ -10,7 +10,7 @@ from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, ModelAlgorithms
 from rashomon.harness.checkers.linearizable.decision import PartitionResult, as_result
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, calls_of
 from rashomon.harness.history.values import canonical
 
 
@@ -29,7 +29,7 @@ class UniqueValuesAlgorithms(ModelAlgorithms[QueueOrStack]):
 
 def _without_duplicates(operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
     """Return the operations, except those on values that were enqueued or pushed more than once."""
-    added = Counter(canonical(operation.value) for operation in operations if operation.f in ("enqueue", "push"))
+    added = Counter(canonical(operation.value) for operation in calls_of(operations, "enqueue", "push"))
     return [
         operation
         for operation in operations

@@ -50,6 +50,10 @@ def invoked(operation: HistoryOperation) -> str:
     return f"{what(operation)} began at {called(operation)}."
 
 
+def how_often(count: int) -> str:
+    return "once" if count == 1 else f"{count} times"
+
+
 def failed_or_rejected(write: HistoryOperation) -> str:
     """Return the words after `had` for a write that failed, or whose result says that the system rejected it."""
     return "failed" if write.type == "fail" else "been rejected"

@@ -33,11 +33,10 @@ from collections.abc import Sequence
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
-from rashomon.harness.checkers.linearizable.explain.prefixes import last_position
 from rashomon.harness.checkers.models.shared.emptiness import first_empty_events, prove_never_empty
 from rashomon.harness.checkers.models.shared.removals import ContainerHistory, InsertedValue
 from rashomon.harness.checkers.models.stack.nesting import EMPTY, Lifetime, LinearizationPoint, nest
-from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of, last_position
 
 _MAX_VALUES_TO_MINIMIZE = 300  # a proof with more values is not minimized
 

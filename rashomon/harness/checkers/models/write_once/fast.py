@@ -27,7 +27,7 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     """Return a linearization of the operations. May raise `Contradiction` or `Stopped`."""
     budget.check()
     found_nothing = [operation for operation in successes_of(operations, "read") if operation.result is None]
-    found_value = [operation for operation in operations if operation.type == "ok" and _found_value(operation)]
+    found_value = [operation for operation in successes_of(operations) if _found_value(operation)]
     writes = unrejected(operations, "write")
     reads = calls_of(found_value, "read")
     write = _effective_write(writes, found_value)
@@ -68,7 +68,7 @@ def _effective_write(
         raise Contradiction("two writes were acknowledged", acknowledged[:2])
     if acknowledged:
         return acknowledged[0]
-    read: set[Hashable] = {canonical(operation.result) for operation in found_value if operation.f == "read"}
+    read: set[Hashable] = {canonical(operation.result) for operation in calls_of(found_value, "read")}
     for write in writes:
         if found_value and (not read or canonical(write.value) in read):
             return write
