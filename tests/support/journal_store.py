@@ -1,5 +1,6 @@
 """An HTTP key-value server on port 8000 that replays its journal when it starts. Tests edit it to add bugs."""
 
+import itertools
 import json
 import os
 import random
@@ -9,6 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 FORGETS_WRITES = False
+"""Whether every second write is missing from the journal."""
 FORGETS_DELETES = False
 SHARE_OF_BUGGY_RUNS = 1
 
@@ -29,7 +31,8 @@ class Handler(BaseHTTPRequestHandler):
         self.respond(value)
 
     def do_PUT(self):
-        self.change(json.loads(self.rfile.read(int(self.headers["Content-Length"]))), FORGETS_WRITES)
+        value = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.change(value, FORGETS_WRITES and next(write_numbers) % 2)
 
     def do_DELETE(self):
         self.change(None, FORGETS_DELETES)
@@ -54,7 +57,10 @@ class Handler(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
-    values, lock, is_buggy = {}, threading.Lock(), has_bugs()
+    values = {}
+    lock = threading.Lock()
+    write_numbers = itertools.count()
+    is_buggy = has_bugs()
     journal = os.open("journal", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     os.fsync(journal)
     for line in Path("journal").read_bytes().splitlines():

@@ -27,6 +27,15 @@ http:
     write: {request: "PUT /{key}", body: "{value}"}
     delete: {request: "DELETE /{key}"}
 """
+CAMPAIGN = """\
+systems: store.yaml
+replicas: 1
+workloads: register
+faults: {kill: {target: n1, at_seconds: [1.5], for_seconds: 0.2}}
+clients: {concurrency: 4, rate_per_second: 300}
+duration_seconds: 2
+recovery_seconds: 5
+"""
 FINDING = """\
 name: ours
 description: 'lost write: reproduced in 2 of 4 runs'
@@ -84,6 +93,50 @@ class Project:
 
     def commit(self, subject: str) -> None:
         self.shell(f"git add -A && git commit -q --allow-empty -m '{subject}'")
+
+    def night(self, runs: int, code: int) -> str:
+        """Continue the search with only the directory that the workflow caches."""
+        for path in self.root.glob("results/*/*"):
+            if path.is_dir() and not path.name.endswith("-explore"):
+                shutil.rmtree(path)
+        return self.shell(f"rashomon explore ours.yaml --runs {runs} --jobs 1", code)
+
+    def explanation(self) -> str:
+        """Return the set-up, the steps and the proof with which the search explains its finding."""
+        (summary,) = self.root.glob("results/ours/*-explore/summary.md")
+        (text,) = re.findall(r"(?s)\*\*Version:.*?\*\*Recurrence:", summary.read_text())
+        return text
+
+
+def test_a_bug_is_found_accepted_and_fixed_and_then_guards_pull_requests(tmp_path):
+    project = Project(tmp_path)
+    (project.root / "ours.yaml").write_text(CAMPAIGN)
+    project.set("FORGETS_WRITES", True)
+    (check,) = re.findall(r"run: (rashomon run findings/.*)", PAGE)
+
+    assert "new: finding 1, lost write" in project.night(runs=1, code=1)
+    explanation = project.explanation()
+    assert "seen before: finding 1, lost write" in project.night(runs=1, code=1)
+    assert project.explanation() == explanation
+
+    project.shell("mkdir findings && cp results/ours/*-explore/finding-1.yaml findings/lost-write.yaml")
+    entry = "accept: [{finding: findings/lost-write.yaml, reason: Ticket 17.}]"
+    (project.root / "store.yaml").write_text(f"{DESCRIPTION}{entry}\n")
+    assert "Reason: Ticket 17." in project.night(runs=2, code=0)
+
+    project.set("FORGETS_DELETES", True)
+    assert re.search(r"new: finding \d, resurrected key", project.night(runs=2, code=1))
+
+    project.set("FORGETS_DELETES", False)
+    (project.root / "store.yaml").write_text(DESCRIPTION)
+    project.commit("Keep deletes, and no longer accept the loss")
+    project.set("FORGETS_WRITES", False)
+    project.commit("Keep writes")
+    assert "conclusive repeats that its rate requires" in project.shell(check)
+
+    project.shell("git revert --no-edit HEAD")
+    assert "lost write" in project.shell(check, code=1)
+    assert "<failure" in (project.root / "results/regressions/junit.xml").read_text()
 
 
 def test_the_recipe_for_git_bisect_finds_a_bug_that_shows_in_half_of_its_runs(tmp_path):
