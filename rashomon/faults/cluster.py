@@ -13,7 +13,7 @@ from __future__ import annotations
 import enum
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import KW_ONLY, dataclass, replace
 from typing import Any, Literal, NamedTuple, Protocol
 
 CLIENT = "client"
@@ -101,9 +101,10 @@ class Condition:
     """The fraction of requests that are reset or lose their response, on networks that can affect individual requests."""
     resets_any_data: bool = False
     """In the mode `reset`, whether any data in `streams` resets its connection, even if no request precedes it."""
-    holds_requests: bool = field(default=False, kw_only=True)
+    _: KW_ONLY
+    holds_requests: bool = False
     """In the modes that lose responses, whether the affected requests arrive only when the condition ends."""
-    weaker: tuple[Condition, ...] = field(default=(), kw_only=True)
+    weaker: tuple[Condition, ...] = ()
     """The conditions of overlapping faults, strongest first. They apply to the data that this condition lets pass."""
 
     @property

@@ -168,7 +168,7 @@ class Corrupt(Fault):
         others = replace(injection, targets=tuple(name for name in injection.targets if name not in left_out))
         if left_out and not others.targets:
             return Evidence(True, "; ".join(sentences), rows)
-        running = measure_running(context, others).evidence("{} replicas are up and responding")
+        running = measure_running(context, others)
         return Evidence(running.effective, "; ".join([*sentences, running.detail]), rows + running.measurements)
 
 

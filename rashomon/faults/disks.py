@@ -201,7 +201,7 @@ class FatalDiskFault(DiskFault):
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
         disks = self._measure(context, injection, faulty=False).evidence("{} disks accept writes")
-        replicas = measure_running(context, injection).evidence("{} replicas are up and responding")
+        replicas = measure_running(context, injection)
         if disks.effective is None or replicas.effective is None:
             return disks if disks.effective is None else replicas
         return Evidence(

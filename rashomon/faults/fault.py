@@ -65,7 +65,7 @@ from __future__ import annotations
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar
 
 from pydantic import BaseModel, ConfigDict
@@ -144,9 +144,10 @@ class RunContext:
     """Whether the workload chooses the link of each fault, as flows do at the steps of a request."""
     can_trace_writes: bool = True
     """Whether a power loss knows the bytes of each write. A built-in replica records only its syncs."""
-    may_observe_roles: bool = field(default=False, kw_only=True)
+    _: KW_ONLY
+    may_observe_roles: bool = False
     """Whether a real run finds the leader by the responses to its clients' writes, so that targets need no `leader_role`."""
-    has_promote_command: bool = field(default=False, kw_only=True)
+    has_promote_command: bool = False
     """Whether the system's description has the key `promote`."""
 
     @property

@@ -355,12 +355,13 @@ class Partition(Fault):
         return ignored
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if self.options.has_ends:
-            return ends_problem(self.name, self.options, run)
-        if self.options.sides and not run.is_attached:
-            problem = sides_problem(self.options.sides, run)
+        options = self.options
+        if options.has_ends:
+            return ends_problem(self.name, options, run)
+        if options.sides and not run.is_attached:
+            problem = sides_problem(options.sides, run)
             return problem and f"partition: `sides`: {problem}"
-        shape, count, target = self.options.shape, len(run.members), self.options.target
+        shape, count, target = options.shape, len(run.members), options.target
         if containers := named_containers(target, run.services):
             if not links_of(containers, run.replicas, "clients" if shape == "clients" else "replicas", run.services):
                 return f"partition: {missing_links(target, shape == 'clients')}"
@@ -374,30 +375,29 @@ class Partition(Fault):
             return f"partition: {one_replica_advice(run)}, or use `shape: clients`"
         if count < min_replicas:
             return f"partition {shape!r} needs {min_replicas} replicas or more, but the cluster has {count}: use more replicas"
-        if self.options.clients and shape not in _SHAPES_WITH_SIDES:
+        if options.clients and shape not in _SHAPES_WITH_SIDES:
             return f"partition {shape!r} cannot also cut off the clients: leave `clients` out, or use shape 'isolate'"
-        if shape in SHAPES_WITH_TARGET:
-            return target_problem(self.options.target, run)
-        return None
+        return target_problem(target, run) if shape in SHAPES_WITH_TARGET else None
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        label: str = self.options.shape
-        if self.options.has_ends:
-            between = links_between_ends(self.options, context.cluster, random)
-            label, cut = "links", Cut(set(between), [link.target for link in between], self.options.ends)
-        elif self.options.sides:
+        options = self.options
+        label: str = options.shape
+        if options.has_ends:
+            between = links_between_ends(options, context.cluster, random)
+            label, cut = "links", Cut(set(between), [link.target for link in between], options.ends)
+        elif options.sides:
             cut = self._cut_between_sides(context, random)
-        elif label != "clients" and named_containers(self.options.target, services_of(context.cluster)):
+        elif label != "clients" and named_containers(options.target, services_of(context.cluster)):
             label, cut = label if label == "one-way" else "isolate", self._cut_off_service(context, random)
         else:
             cut = self._choose_cut(context, random)
         targets = with_roles(context.cluster, cut.targets)
-        conditions = dict.fromkeys(sorted(cut.links), Condition(Mode(self.options.block)))
-        streams_by_link = data_streams(context, conditions, self.options.has_ends)
+        conditions = dict.fromkeys(sorted(cut.links), Condition(Mode(options.block)))
+        streams_by_link = data_streams(context, conditions, options.has_ends)
         conditions |= {link: self._cut_streams(streams) for link, streams in streams_by_link.items()}
         context.links.claim(number, conditions)
         note = f" ({cut.note})" if cut.note else ""
-        description = f"{label}: {cut.description}, {self.options.block}{note}"
+        description = f"{label}: {cut.description}, {options.block}{note}"
         details = stream_details(streams_by_link)
         return Injection(self.name, number, targets.replicas, description, tuple(conditions), targets.roles, details)
 
@@ -469,19 +469,20 @@ class Partition(Fault):
         order = [replica for replica in rng.sample(replicas, len(replicas)) if replica in members]
         if shape in SHAPES_WITH_TARGET:
             chosen = choose_targets(self.options.target, context.cluster, rng, context.avoided_states)
+            targets = chosen.replicas
             if shape == "clients":
-                cut = {Link(CLIENT, replica) for replica in chosen.replicas}
-                return Cut(cut, chosen.replicas, f"cut off from {' '.join(chosen.replicas)}", chosen.note)
-            if shape == "one-way":
-                links = _links_among(replicas)
-                return self._one_way_cut(chosen.replicas, links)._replace(note=chosen.note)
-            if shape == "partial":
+                cut = {Link(CLIENT, replica) for replica in targets}
+                around = Cut(cut, targets, f"cut off from {' '.join(targets)}")
+            elif shape == "one-way":
+                around = self._one_way_cut(targets, _links_among(replicas))
+            elif shape == "partial":
                 backends = without_routers(context.cluster, replicas)
-                ends = backends if {*chosen.replicas} < {*backends} else replicas
-                return _partial_cut(chosen.replicas, ends, rng)._replace(note=chosen.note)
-            alone = [[replica] for replica in chosen.replicas]
-            rest = [replica for replica in replicas if replica not in chosen.replicas]
-            return self._cut_between([*alone, rest], chosen.replicas, replicas)._replace(note=chosen.note)
+                around = _partial_cut(targets, backends if {*targets} < {*backends} else replicas, rng)
+            else:
+                alone = [[replica] for replica in targets]
+                rest = [replica for replica in replicas if replica not in targets]
+                around = self._cut_between([*alone, rest], targets, replicas)
+            return around._replace(note=chosen.note)
         if shape == "ring":
             reached = ring_neighbors(order)
             links = _links_among(members)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 from dataclasses import asdict, replace
+from functools import partial
 from typing import Any, ClassVar
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer
@@ -60,7 +61,7 @@ class ProcessFault(Fault):
         context.replicas.release(injection.number)
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        evidence = measure_running(context, injection).evidence("{} replicas are up and responding")
+        evidence = measure_running(context, injection)
         if not evidence.effective and _is_at_crash_point(context) and _are_up(context, injection):
             return Evidence(True, STILL_STARTING)
         return evidence
@@ -137,19 +138,20 @@ class Kill(ProcessFault):
     )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if self.options.partial_writes != "none" and not run.can_trace_writes:
+        options = self.options
+        if options.partial_writes != "none" and not run.can_trace_writes:
             return f"{self.name}: `partial_writes` needs a system description, which {run.system} lacks: leave it out"
-        if self.options.partial_writes != "none" and not self.options.power:
+        if options.partial_writes != "none" and not options.power:
             return f"{self.name}: `partial_writes` needs a power loss: add `power: true`, or leave it out"
-        if self.options.power and not (run.cluster_kind.can_lose_unsynced_writes and run.records_syncs):
+        if options.power and not (run.cluster_kind.can_lose_unsynced_writes and run.records_syncs):
             return (
                 f"{self.name}: the syncs of {run.system} can't be recorded in a {run.cluster} cluster: leave out `power`, "
                 "or use `cluster: local` with a built-in protocol or a system description that has `run` or `compose`"
             )
         is_intercepted = run.can_trace_writes and not run.cluster_kind.is_simulated
-        if self.options.power and is_intercepted and (problem := run.why_no_disk_errors()):
+        if options.power and is_intercepted and (problem := run.why_no_disk_errors()):
             return f"{self.name}: the replicas can't lose power, because {problem}, or leave out `power`"
-        if self.options.power and run.lacks_sync_tracing:
+        if options.power and run.lacks_sync_tracing:
             return (
                 f"{self.name}: the replicas of {run.system} were started without tracing their syncs: leave out `power`, "
                 "or use a campaign"
@@ -331,7 +333,7 @@ def _is_at_crash_point(context: FaultContext) -> bool:
     return is_holding is not None and is_holding()
 
 
-def measure_running(context: FaultContext, injection: Injection) -> Measurements:
+def measure_running(context: FaultContext, injection: Injection) -> Evidence:
     """Check that the targets are up and respond. Each gets three attempts, because it may have just started."""
 
     def measure(replica: str) -> ReplicaMeasurement:
@@ -339,4 +341,5 @@ def measure_running(context: FaultContext, injection: Injection) -> Measurements
         responds = any(context.cluster.status(replica) is not None for _ in range(3) if not _is_at_crash_point(context))
         return {"state": state, "answers": responds}, state == "up" and responds
 
-    return measure_replicas(context, injection.targets, lambda replica: other_fault(context, replica), measure)
+    measurements = measure_replicas(context, injection.targets, partial(other_fault, context), measure)
+    return measurements.evidence("{} replicas are up and responding")

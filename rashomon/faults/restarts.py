@@ -6,6 +6,7 @@ import random
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from signal import Signals
 from typing import Any, Literal, Protocol, cast
 
@@ -142,7 +143,7 @@ class Restart(ProcessFault):
         details: dict[str, Any] = {"steps": {}, "skipped": {}, "rolled": 0}
         injection = Injection(self.name, number, chosen.replicas, description, roles=chosen.roles, details=details)
         if not self.options.rolling:
-            in_parallel(lambda replica: self._stop(context, injection, replica), chosen.replicas)
+            in_parallel(partial(self._stop, context, injection), chosen.replicas)
         return injection
 
     def finish_injecting(self, context: FaultContext, injection: Injection) -> Iterator[float]:
@@ -293,7 +294,7 @@ class Upgrade(Restart):
             return {"has_new_options": has_options}, has_options
 
         stopped = list(injection.details["steps"])
-        measurements = measure_replicas(context, stopped, lambda replica: other_fault(context, replica), measure)
+        measurements = measure_replicas(context, stopped, partial(other_fault, context), measure)
         return measurements.evidence("{} replicas respond and run with the new options") if stopped else evidence
 
     def _stop(self, context: FaultContext, injection: Injection, replica: str) -> None:

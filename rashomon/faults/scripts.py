@@ -167,7 +167,7 @@ class ScriptFault(Fault):
             context.replicas.release(number)
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        running = measure_running(context, injection).evidence("{} replicas are up and responding")
+        running = measure_running(context, injection)
         if not self.options.heal or running.effective is None:  # another injection may have the same effect
             return running
         evidence = self._measure(context, injection, expected_code=_EXIT_NO)

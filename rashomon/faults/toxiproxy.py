@@ -197,7 +197,8 @@ class ToxiproxyNetwork:
         self._watched_server = _Server(host, port, PROBE_SECONDS)
         self._changing = threading.Lock()
         self._wanted = dict.fromkeys(self._proxies, CLEAR)
-        self._tainted: str | None = None
+        self.tainted: str | None = None
+        """The reason why the run's results cannot be trusted because the proxy server failed, or None."""
         self.server_name: str | None = None
         """The server's name and version, such as `Toxiproxy 2.13.0`. None until the network is connected."""
         self._can_apply = False
@@ -213,17 +214,14 @@ class ToxiproxyNetwork:
         Existing proxies with the same names are deleted first.
         """
         with self._changing:
-            self._identify_server()
+            response = self._server.json("GET", "/version")
+            self._can_apply = "apply" in response.get("extensions", ())
+            self.server_name = describe_server(response)
             self._delete_proxies()
             self._create_proxies()
             self._update(self._proxies)
         self._watchdog = threading.Thread(target=self._watch, name=f"watchdog of {self._server.address}", daemon=True)
         self._watchdog.start()
-
-    def _identify_server(self) -> None:
-        response = self._server.json("GET", "/version")
-        self._can_apply = "apply" in response.get("extensions", ())
-        self.server_name = describe_server(response)
 
     def clear(self) -> None:
         """Clear all links. Raises `NetworkError`."""
@@ -241,24 +239,21 @@ class ToxiproxyNetwork:
         except Unreachable:
             pass
         finally:
-            self._close_sessions()
+            self.detach()
 
     def detach(self) -> None:
         """Stop the watchdog without deleting the proxies. Use this if the server is about to exit, or the cluster keeps
         running.
         """
         self._stop_watchdog()
-        self._close_sessions()
+        self._server.close()
+        self._watched_server.close()
 
     def _stop_watchdog(self) -> None:
         self._closing.set()
         if self._watchdog is not None:
             self._watchdog.join(RESTART_SECONDS + 4 * CALL_SECONDS)
             self._watchdog = None
-
-    def _close_sessions(self) -> None:
-        self._server.close()
-        self._watched_server.close()
 
     # --- the `Network` interface --------------------------------------------------------------------------------------
 
@@ -283,11 +278,6 @@ class ToxiproxyNetwork:
         """Return how many bytes the source of each link has sent. Only Rashomon's embedded proxy server supports this."""
         proxies = self._server.json("GET", "/rashomon/traffic")["proxies"]
         return {link: sum(proxies[_proxy_name(link)]["upstream"].values()) for link in self._proxies}
-
-    @property
-    def tainted(self) -> str | None:
-        """The reason why the run's results cannot be trusted because the proxy server failed, or None."""
-        return self._tainted
 
     # --- changes ------------------------------------------------------------------------------------------------------
 
@@ -358,7 +348,7 @@ class ToxiproxyNetwork:
                 try:
                     self._restore(health, health.problem)
                 except NetworkError as error:
-                    self._tainted = f"{error}; the state of the links has been unknown since that error"
+                    self.tainted = f"{error}; the state of the links has been unknown since that error"
 
     def _check_health(self) -> _Health:
         # Request the proxies instead of the version, because a server whose proxies are deadlocked still reports its
@@ -373,7 +363,7 @@ class ToxiproxyNetwork:
     def _restore(self, health: _Health, reason: str) -> None:
         """Restart the proxy server if it does not respond, and restore all proxies. `reason` describes the failure."""
         if health.problem is not None:
-            self._tainted = f"{reason}; the links were not in their requested state until they were all recreated"
+            self.tainted = f"{reason}; the links were not in their requested state until they were all recreated"
             if not health.responds:
                 if self._restart is None:
                     raise Unreachable(f"{health.problem}, and Rashomon has no way to restart the server")

@@ -210,9 +210,9 @@ def _figures(run: RunResult) -> str:
 
 
 def _changed_recently(directory: Path) -> bool:
-    for path in (directory / "run.yaml", directory / "history.jsonl", directory / "harness.log"):
+    for name in ("run.yaml", "history.jsonl", "harness.log"):
         with suppress(OSError):
-            if abs(time.time() - path.stat().st_mtime) < QUIET_SECONDS:
+            if abs(time.time() - (directory / name).stat().st_mtime) < QUIET_SECONDS:
                 return True
     return False
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from textwrap import indent
 from typing import Any
 
@@ -50,35 +50,37 @@ class NewClient:
     remarks: list[str] = field(default_factory=list)
     missing: list[str] = field(default_factory=list)
     """A sentence for each thing that the user has to add before a run makes sense."""
-    workloads: str = field(default="", kw_only=True)
+    _: KW_ONLY
+    workloads: str = ""
     """The YAML text with which the campaign makes use of the client's optional operations."""
-    is_complete: bool = field(default=False, kw_only=True)
+    is_complete: bool = False
     """Whether the operations are meant to work as they are, unless something is `missing`."""
-    variables: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False)
+    variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The credentials that the client reads from the environment."""
-    unset_variables: list[str] = field(default_factory=list, kw_only=True)
+    unset_variables: list[str] = field(default_factory=list)
     """The names of those that the user has yet to set."""
-    unserved: list[str] = field(default_factory=list, kw_only=True)
+    unserved: list[str] = field(default_factory=list)
     """The replicas that run another program than the product, such as a coordinator."""
 
 
 def http_client(name: str, ports: Ports, requests: Mapping[str, str], start: ReplicaSetup) -> NewClient:
     """Return example requests: `create` and `list` for an application with a database, and otherwise `read` and `write`."""
+    compose = start.compose
     fields: dict[str, Any] = {operation: json.dumps(request) for operation, request in requests.items()}
     template = templates.HTTP + templates.FLOW + templates.OBSERVE
     workloads = templates.OPTIONAL_DELETES
-    if start.compose and start.compose.databases:
+    if compose and compose.databases:
         workloads = ""
-        fields |= {"application": start.compose.replicas[0].name, **_example_assertion(start.compose)}
-        has_sql = any(map(is_sql_database, start.compose.databases))
+        fields |= {"application": compose.replicas[0].name, **_example_assertion(compose)}
+        has_sql = any(map(is_sql_database, compose.databases))
         observe = templates.OBSERVE_DATABASE if has_sql else templates.OBSERVE
         template = templates.APPLICATION + templates.FLOW + observe + templates.ASSERTION
     client = NewClient(template.format(server=server_keys(ports, start), **fields), workloads=workloads)
-    if start.compose:
-        is_database = start.compose.replicas[0] in start.compose.guess.databases
+    if compose:
+        is_database = compose.replicas[0] in compose.guess.databases
         sentences = client.missing if is_database else client.remarks
         sentences.append(f"The requests in {name}.yaml are examples: change them to those of your service.")
-        _ask_for_password(client, start.compose, f"`headers` in {name}.yaml")
+        _ask_for_password(client, compose, f"`headers` in {name}.yaml")
     return client
 
 

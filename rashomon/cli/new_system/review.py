@@ -12,6 +12,7 @@ import click
 
 from rashomon.cli.output.echo import echo
 from rashomon.harness.campaign.defaults import default_workload
+from rashomon.harness.clusters.cluster import replica_names
 from rashomon.harness.history.values import visible
 from rashomon.harness.runs.measurement import write_function
 from rashomon.harness.systems.external import ExternalSystem
@@ -58,7 +59,7 @@ def problems_of(report: RestartReport) -> list[str]:
 
 
 def review_rows(system: ExternalSystem, report: RestartReport | None, has_promoted: bool) -> list[ReviewRow]:
-    replicas = [f"n{number}" for number in range(1, system.detached_cluster(None, None)[1] + 1)]
+    replicas = replica_names(system.detached_cluster(None, None)[1])
     healthy = report.healthy if report else None
     rows = [_process(system, replica, healthy) for replica in replicas]
     workload: type[Workload] = WORKLOADS[default_workload(system, None).name]

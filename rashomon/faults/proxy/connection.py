@@ -46,7 +46,7 @@ class Connection:
         self._server: asyncio.Transport | None = None
         self._open_sockets = 1
         self.up = Stream("upstream", counters["upstream"], self._make_effect, self._up_ended, self.reset)
-        self.down = Stream("downstream", counters["downstream"], self._make_effect, self._down_ended, self.reset)
+        self.down = Stream("downstream", counters["downstream"], self._make_effect, self.up.receive_end, self.reset)
         self._connecting: asyncio.Task[None] | None = asyncio.get_running_loop().create_task(self._connect(upstream))
         self._connecting.add_done_callback(self._connect_done)
         self.up.attach_source(client)
@@ -98,9 +98,6 @@ class Connection:
 
     def _up_ended(self) -> None:
         self.down.receive_end()
-
-    def _down_ended(self) -> None:
-        self.up.receive_end()
 
     async def _connect(self, upstream: str) -> None:
         # This runs as a separate task, so that an unresponsive upstream server does not delay other connections.

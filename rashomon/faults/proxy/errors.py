@@ -8,5 +8,4 @@ class ApiError(Exception):
 
     def __init__(self, message: str, status: int) -> None:
         super().__init__(message)
-        self.message = message
         self.status = status

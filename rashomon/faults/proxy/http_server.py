@@ -154,7 +154,7 @@ async def _close(writer: asyncio.StreamWriter) -> None:
 
 
 def _error_response(error: ApiError) -> HttpResponse:
-    return HttpResponse(error.status, {"error": error.message, "status": error.status})
+    return HttpResponse(error.status, {"error": str(error), "status": error.status})
 
 
 async def _read_head(reader: asyncio.StreamReader, first: bytes) -> _Head:

@@ -57,8 +57,8 @@ ParsedSystem = tuple[SystemSpec, System]
 
 def parse_system(item: Any) -> ParsedSystem:
     name, given = parse_name_and_options(item, "system")
-    options = {key: value for key, value in given.items() if key != "bugs"}
-    bugs = given.get("bugs", [])
+    options = dict(given)
+    bugs = options.pop("bugs", [])
     bugs = [bugs] if isinstance(bugs, str) else bugs
     system = check_system(name, options, bugs)
     return SystemSpec(name=name, options=options, bugs=bugs), system

@@ -26,7 +26,7 @@ from rashomon.harness.checkers.isolation.models import Contradiction
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.run.invariants import ReportedViolations
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.yaml_document import validation_error
+from rashomon.harness.yaml_document import to_list, validation_error
 from rashomon.node.registry import unknown_name
 
 BROKEN_INVARIANT = "broken invariant"
@@ -137,7 +137,7 @@ def parse_expectation(value: Any) -> Expectation:
 
 
 def _parse_names(expect: dict[str, Any], key: str) -> tuple[str, ...]:
-    names = expect[key] if isinstance(expect[key], list) else [expect[key]]
+    names = to_list(expect[key])
     if not names or not all(isinstance(name, str) and name.strip() for name in names):
         raise validation_error(f"`{key}` takes the name of an anomaly, such as `lost write`, or a list of names", key)
     return tuple(dict.fromkeys(names))

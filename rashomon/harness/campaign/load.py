@@ -404,8 +404,8 @@ def _cases_of(document: Document, overrides: Overrides) -> tuple[list[RunSpec], 
     path = document.path
     if not isinstance(document.data, dict):
         raise document.error("a campaign must be a mapping, such as `systems: [multi-paxos]`")
-    file_keys: dict[str, Any] = {key: value for key, value in document.data.items() if key in _File.model_fields}
-    top = {key: value for key, value in document.data.items() if key not in file_keys}
+
+    top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
     for key in DESCRIPTION_KEYS:
         if key in top:
             sentence = f"this file describes a system: list it in a campaign file, as `systems: {path.name}`"
@@ -415,7 +415,7 @@ def _cases_of(document: Document, overrides: Overrides) -> tuple[list[RunSpec], 
             known = [*_File.model_fields, *CampaignEntry.model_fields]
             raise document.error(limit_advice(key) or unknown_name("key", key, known), (key,))
     try:
-        file = _File.model_validate(file_keys)
+        file = _File.model_validate(document.data)  # it ignores the other keys
     except ValidationError as error:
         raise document.error(*explain(error, _File)) from error
     name = file.name or path.stem

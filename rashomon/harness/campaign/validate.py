@@ -381,17 +381,16 @@ def _check_clients(case: RunSpec, *key_path: str | int) -> None:
 
 def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
     """Reject a system that does not support the workload's state machine, or a function that the clients call."""
-    workload_rules(case.workload.name).check(case, system, *key_path)
+    workload = case.workload
+    workload_rules(workload.name).check(case, system, *key_path)
     if not case.machine:
-        if system.client_interface is not None and case.workload.options.get("function") == "broadcast":
+        if system.client_interface is not None and workload.options.get("function") == "broadcast":
             raise validation_error("a client has no operation `broadcast`: remove the option `function`", *key_path)
         if system.needs_state_machine:
-            methods = [f"`{function}`" for function in WORKLOADS[case.workload.name].client_functions]
-            programs = (
-                ", or a program that speaks Maelstrom's protocol" if case.workload.name in MAELSTROM_WORKLOADS else ""
-            )
+            methods = [f"`{function}`" for function in WORKLOADS[workload.name].client_functions]
+            programs = ", or a program that speaks Maelstrom's protocol" if workload.name in MAELSTROM_WORKLOADS else ""
             sentence = (
-                f"{short_name(case.system.name)} cannot run the workload {case.workload.name!r}, which has no state machine: "
+                f"{short_name(case.system.name)} cannot run the workload {workload.name!r}, which has no state machine: "
                 f"this workload needs an external system whose client has {join_names(methods) or '`transaction(steps)`'}"
                 f"{programs}"
             )
@@ -410,10 +409,10 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
         return
     if case.scenario is not None:
         return  # a scenario sends only its listed operations, and `_check_operation` validates those
-    calls = called_functions(case.workload.name, case.workload.options, case.clients.concurrency, case.seed)
+    calls = called_functions(workload.name, workload.options, case.clients.concurrency, case.seed)
     if reason := system.unsupported_reason(machine, sorted({function for function, _ in calls})):
         raise validation_error(
-            f"{reason}; set that function's weight to 0 in the options of {case.workload.name!r}", *key_path
+            f"{reason}; set that function's weight to 0 in the options of {workload.name!r}", *key_path
         )
 
 

@@ -59,7 +59,7 @@ class PortLease:
         del self.ports[count:]
 
     def _lock(self, block: int) -> bool:
-        lock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+        lock = socket.socket()
         try:
             lock.bind(("127.0.0.1", block))
         except OSError:
@@ -79,7 +79,7 @@ def _blocks() -> list[int]:
 
 
 def _is_free(port: int) -> bool:
-    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+    with socket.socket() as probe:
         # Use SO_REUSEADDR as servers do, so that only a listener makes the port busy, and a closing connection does
         # not.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

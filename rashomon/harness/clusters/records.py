@@ -223,7 +223,7 @@ def record_files() -> list[Path]:
 
 def records() -> Iterator[ClusterRecord]:
     """Yield all readable records."""
-    for path in sorted(record_files(), key=lambda path: path.name):
+    for path in sorted(record_files()):
         with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
             yield ClusterRecord.load(path)
 

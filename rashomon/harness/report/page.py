@@ -114,15 +114,16 @@ class ReportSection(Protocol):
 
 def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tuple[str, RunResult]:
     """Return the HTML of a run's report, and the result that it shows, with its headline and its question."""
+    stored = run.results
     operations = _operations_to_show(run, max_operations)
-    result = for_display(run.results)
+    result = for_display(stored)
     if not result.operations.total:  # the results are missing or damaged
         counts = Counter(operation.outcome for operation in operations)
         result = replace(result, operations=OperationCounts(counts["ok"], counts["fail"], counts["info"]))
     notes = read_notes(run.events)
     shown = read_shown_findings(run, operations)
     findings, intervals, faults = shown.findings, shown.timeline.roles, shown.faults
-    question = client_advice(run.results, shown.followers_that_acknowledged())
+    question = client_advice(stored, shown.followers_that_acknowledged())
     story = read_story(run)
     heading = headline(result, shown, story.point if story else None)
     result = replace(result, headline=heading.text, headline_detail=heading.detail, question=question)
@@ -157,7 +158,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         status=status_of(result),
         unexpected=describe_unexpected(result),
         success_fraction=success_fraction(result),
-        consistency=consistency_of([run.results]) if run.results.guarantees and not run.checked else [],
+        consistency=consistency_of([stored]) if stored.guarantees and not run.checked else [],
         lead=lead_lines(result, findings, why),
         lost=capitalize(result.gone or ""),
         shrink=shrink_command(result) if run.is_run else "",
@@ -166,34 +167,34 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         has_times=run.has_times,
         accidents=shown.group_by_cause(),
         figures=[
-            *strongest_model(run.results),
-            *(efficiency.texts() if (efficiency := maelstrom_figures(run.results)) else ()),
+            *strongest_model(stored),
+            *(efficiency.texts() if (efficiency := maelstrom_figures(stored)) else ()),
             *(key_figures(result, has_load=not flows) if run.is_run else file_figures(run)),
         ],
-        setup=setup_rows(run.results, faults),
+        setup=setup_rows(stored, faults),
         warnings=page_warnings(run, result),
-        log_warnings=warning_sentences(run.results.log_warnings),
+        log_warnings=warning_sentences(stored.log_warnings),
         findings=findings,
         flows=flows,
-        allowed=read_findings(run.results.checks, operations, faults, shown.end, allowed=True),
+        allowed=read_findings(stored.checks, operations, faults, shown.end, allowed=True),
         faults=faults,
         keys=_key_counts(data),
         processes=data["texts"]["process"],
         has_roles=bool(intervals),
         has_operations=bool(operations),
         shown_operations=len(operations),
-        checks=run.results.checks,
-        availability=availability_statistics(run.results),
-        recoveries=recovery_rows(run.results),
+        checks=stored.checks,
+        availability=availability_statistics(stored),
+        recoveries=recovery_rows(stored),
         notes=notes,
-        written_notes=[*as_sentences(run.results.notes), *notes_on_client(run.results, with_flows=not flows)],
+        written_notes=[*as_sentences(stored.notes), *notes_on_client(stored, with_flows=not flows)],
         logs=run.logs,
         log=log,
         chronicle=merge_with_events(log.lines, _events(faults, findings)),
         spec_text=run.spec_text,
-        versions=({"proxy": run.results.proxy} if run.results.proxy else {}) | run.results.versions,
-        errors=run.results.client_errors,
-        by_function={f: counts.by_outcome() for f, counts in run.results.operations.by_function.items()},
+        versions=({"proxy": stored.proxy} if stored.proxy else {}) | stored.versions,
+        errors=stored.client_errors,
+        by_function={f: counts.by_outcome() for f, counts in stored.operations.by_function.items()},
         has_timeline=bool(operations or faults or intervals),
         story=story,
         messages=story and lay_out(story),

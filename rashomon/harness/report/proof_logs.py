@@ -69,8 +69,8 @@ def _fold_other_traces(log: Iterable[LogLine]) -> Iterator[LogLine]:
 
 
 def _with_place(line: LogLine, places: Sequence[str]) -> LogLine:
-    place = next((place for place in places if not _LIBRARY.search(place)), places[0] if places else None)
-    return line if place is None else replace(line, text=f"{line.text} (at {place})")
+    own = [place for place in places if not _LIBRARY.search(place)] or places
+    return replace(line, text=f"{line.text} (at {own[0]})") if own else line
 
 
 def lines_of_proof(

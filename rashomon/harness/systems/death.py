@@ -14,7 +14,7 @@ import signal
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from rashomon.harness.text import LAST_OUTPUT
+from rashomon.harness.text import LAST_OUTPUT, shorten
 
 ANSI_COLOR = re.compile(r"\x1b\[[\d;]*m")
 _CRASH_SIGNALS = {
@@ -178,7 +178,7 @@ def last_output_of(log: str, count: int) -> str:
         return last_lines("\n".join(recent), count)
     frames = [" ".join("".join(match).split()) for match in _FRAME.findall(rest)]
     frames = [frame for frame in frames if not _RUNTIME_FRAME.match(frame)]
-    first = [_shortened(line) for line in (error.strip(), *frames[:_QUOTED_FRAMES])]
+    first = [shorten(line, _MAX_QUOTED_CHARACTERS) for line in (error.strip(), *frames[:_QUOTED_FRAMES])]
     return " / ".join(filter(None, [*first, "...", last_lines(_FRAME.sub("", rest), count)]))
 
 
@@ -239,12 +239,8 @@ def first_error_of(log: str) -> str:
         for line, following in zip(lines, [*lines[1:], ""], strict=False):
             if pattern.search(line) and not _LOW_SEVERITY.search(line[:_LEVEL_CHARACTERS]):
                 whole = f"{line.strip()} {following.strip()}" if line.rstrip().endswith(":") else line.strip()
-                return _shortened(whole.strip())
+                return shorten(whole.strip(), _MAX_QUOTED_CHARACTERS)
     return ""
-
-
-def _shortened(line: str) -> str:
-    return line if len(line) <= _MAX_QUOTED_CHARACTERS else f"{line[: _MAX_QUOTED_CHARACTERS - 3]}..."
 
 
 def _signal_number(exit_code: int) -> signal.Signals | None:

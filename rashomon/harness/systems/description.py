@@ -370,9 +370,13 @@ class Description(DescriptionPart):
     @property
     def lists_by_key(self) -> dict[str, list[Any]]:
         """The keys that have an entry for each replica."""
-        ports = {"http.port": self.http and self.http.port, "command.port": self.command and self.command.port}
-        values: dict[str, Any] = {**ports, "sql.port": self.sql and self.sql.port}
-        values |= {"leader_role": self.leader_role, "role_port": self.role_port}
+        values: dict[str, Any] = {
+            "http.port": self.http and self.http.port,
+            "command.port": self.command and self.command.port,
+            "sql.port": self.sql and self.sql.port,
+            "leader_role": self.leader_role,
+            "role_port": self.role_port,
+        }
         return {key: value for key, value in values.items() if isinstance(value, list)}
 
     def problem_of_lists(self, replicas: int) -> str | None:
@@ -423,7 +427,7 @@ class Description(DescriptionPart):
             if self.run:
                 raise validation_error("with `run`, all replicas are alike: use `kinds`, and list a kind", "routers")
             if self.kinds and router not in self.kinds:
-                raise validation_error(str(unknown_name("kind", router, self.kinds)), "routers")
+                raise validation_error(unknown_name("kind", router, self.kinds), "routers")
             if not self.kinds and not re.fullmatch(r"n[1-9]\d*", router):
                 raise validation_error(f"{router!r} is not a replica: write its name, such as `n4`", "routers")
             if router in self.without_clients or (self.kinds and router not in serving_kinds):
@@ -505,7 +509,7 @@ class Description(DescriptionPart):
     def _has_known_levels(cls, levels: dict[str, str]) -> dict[str, str]:
         for name, level in levels.items():
             if level not in MODEL_OF:
-                raise validation_error(str(unknown_name("isolation level", level, MODEL_OF)), name)
+                raise validation_error(unknown_name("isolation level", level, MODEL_OF), name)
         return levels
 
     @model_validator(mode="after")
@@ -529,7 +533,7 @@ class Description(DescriptionPart):
                 raise validation_error("`request` needs the key `http`: use `call` or `run`", "maintenance", name)
             known = {*self.options, *self.http.saved_names, "unique", "request_id"}
             if unknown := sorted(request.certain_placeholders - known):
-                raise validation_error(str(unknown_name("placeholder", unknown[0], sorted(known))), "maintenance", name)
+                raise validation_error(unknown_name("placeholder", unknown[0], sorted(known)), "maintenance", name)
         return self
 
     @model_validator(mode="after")

@@ -149,16 +149,17 @@ class ExternalSystem(System):
         return case.model_copy(update={"parts": dict(self.default_parts)})
 
     def problem_of_case(self, case: RunSpec) -> str | None:
+        file = self.path.name
         description = self.description
         if problem := description.problem_of_lists(case.replicas):
-            return f"{self.path.name}: {problem}"
+            return f"{file}: {problem}"
         if case.clients.replica in description.without_clients:
-            return f"{self.path.name} lists {case.clients.replica} under `without_clients`: send operations to another replica"
+            return f"{file} lists {case.clients.replica} under `without_clients`: send operations to another replica"
         if (routers := routers_of(self, case)) and case.clients.mode not in ("pinned", *routers):
-            return f"{self.path.name} has `routers`, so clients use only {join_names(routers)}: remove `mode` from `clients`"
-        if problem := problem_of_assertions(description.assertions, case, self.path.name, self.services(case.replicas)):
+            return f"{file} has `routers`, so clients use only {join_names(routers)}: remove `mode` from `clients`"
+        if problem := problem_of_assertions(description.assertions, case, file, self.services(case.replicas)):
             return problem
-        return problem_of_kinds(description.kinds, case, self.path.name) if description.starts_replicas else None
+        return problem_of_kinds(description.kinds, case, file) if description.starts_replicas else None
 
     def problem_of_upgrade(self, changes: OptionsByName) -> str | None:
         if not self.description.starts_replicas:

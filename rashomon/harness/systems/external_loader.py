@@ -6,11 +6,12 @@ import logging
 import os
 import warnings
 from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from functools import lru_cache
 from pathlib import Path
 from typing import Annotated, Any, NamedTuple
 
-from pydantic import BeforeValidator, ValidationError, create_model
+from pydantic import BaseModel, BeforeValidator, ValidationError, create_model
 
 from rashomon.harness.checkers.text.client_advice import CLASS_ADVICE, ClientAdvice
 from rashomon.harness.errors import BadInput
@@ -48,6 +49,7 @@ _COPIED_FROM_DESCRIPTION = (
     "assertions",
     "cluster_scripts",
     "consistency",
+    "fences_old_primary",
     "http",
     "is_embedded",
     "maintenance",
@@ -154,12 +156,14 @@ def _check_maintenance_calls(description: Description, client: ClientClass, docu
             raise document.error(problem, place)
 
 
-def _check_search_options(description: Description, options: type[SystemOptions], document: Document) -> None:
+@contextmanager
+def _explaining(document: Document, model: type[BaseModel], *place: str) -> Iterator[None]:
+    """Turn a validation error of the model at `place` into an error with a line number."""
     try:
-        options.model_validate(description.search_options)
+        yield
     except ValidationError as error:
-        sentence, place = explain(error, options)
-        raise document.error(sentence, ("search_options", *place)) from error
+        sentence, inner_place = explain(error, model)
+        raise document.error(sentence, (*place, *inner_place)) from error
 
 
 def _type_of(default: Any) -> Any:
@@ -175,11 +179,8 @@ def _as_list(value: Any) -> Any:
 
 def _options_model(description: Description, document: Document) -> type[SystemOptions]:
     fields: dict[str, Any] = {option: (_type_of(default), default) for option, default in description.options.items()}
-    try:
+    with _explaining(document, SqlOptions, "options"):
         fields |= option_fields(description.options) if description.sql else {}
-    except ValidationError as error:
-        sentence, place = explain(error, SqlOptions)
-        raise document.error(sentence, ("options", *place)) from error
     with warnings.catch_warnings():  # names such as `schema` and `json` shadow only deprecated methods of pydantic
         warnings.simplefilter("ignore", UserWarning)
         return create_model("Options", __base__=SqlOptions if description.sql else SystemOptions, **fields)
@@ -192,10 +193,8 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     if not is_builtin:
         learn_description(document.data, path.parent)
     reject_common_errors(document)
-    try:
+    with _explaining(document, Description):
         description = Description.model_validate(document.data)
-    except ValidationError as error:
-        raise document.error(*explain(error, Description)) from error
     if place := key_with_secret({"survives": description.survives, "search_options": description.search_options}):
         raise document.error(STORED_SECRET, place)
     export_secrets(description.passwords, path.parent)
@@ -217,7 +216,8 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         sentence = "the runner container installs the client's packages in its own Python, and uses that instead"
         _log.warning("warning: %s", document.error(sentence, ("python",)))
     options = _options_model(description, document)
-    _check_search_options(description, options, document)
+    with _explaining(document, options, "search_options"):
+        options.model_validate(description.search_options)
     members: dict[str, Any] = {
         "path": path,
         "description": description,
@@ -232,7 +232,6 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         "changes_members": bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset()),
         "survived_faults": parse_survived_faults(description.survives),
         "operator_commands": {"promote": description.promote, "rejoin": description.rejoin},
-        "fences_old_primary": description.fences_old_primary,
         "workload_defaults": queue_options(description, methods, document),
         "may_promise_less": not is_builtin and "consistency" not in description.model_fields_set,
         "needs_docker": bool(description.compose),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
@@ -84,15 +84,16 @@ class Programs:
     """A shell script that initializes the working directory while it is still empty."""
     temporary: Path | None = None
     """The directory that the programs see as `/tmp`, or None if they have no private `/tmp`."""
-    project: Path | None = field(default=None, kw_only=True)
+    _: KW_ONLY
+    project: Path | None = None
     """For a start line, the directory in which it runs. `folder` then receives its changes to any file, and the line may
     leave a daemon behind.
     """
-    has_open_input: bool = field(default=False, kw_only=True)
+    has_open_input: bool = False
     """Whether a read of the standard input waits, as at an unused terminal, instead of finding its end."""
-    files: Sequence[int] = field(default=(), kw_only=True)
+    files: Sequence[int] = ()
     """The file descriptors that the programs inherit."""
-    installs_filter: bool = field(default=False, kw_only=True)
+    installs_filter: bool = False
     """Whether the programs need a seccomp listener, so that they cannot run under that of the call server."""
 
 

@@ -26,6 +26,6 @@ def parse_survived_faults(items: list[Any]) -> list[tuple[str, dict[str, Any]]]:
             options = with_implied_options(name, options)
             make_fault(name, options)
         except UnknownName as error:
-            raise validation_error(str(error), index) from error
+            raise validation_error(error, index) from error
         faults.append((name, options))
     return faults

@@ -19,14 +19,15 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from rashomon.harness.clusters.executables.exchanges import payload
 from rashomon.harness.clusters.executables.host_names import HostNames
 from rashomon.harness.clusters.executables.outside_routes import divert_packets
 from rashomon.harness.clusters.executables.outside_rules import OutsideConnection, OutsideRules
+from rashomon.harness.clusters.executables.packet_log import ACK, RST, SYN
 from rashomon.harness.clusters.executables.wire import _reset
 
 CONNECTIONS = "outside connections"
 _DNS_PORT = 53
-_SYN, _RST, _ACK = 0x02, 0x04, 0x10
 _FRAGMENT_OFFSET = 0x1FFF
 
 
@@ -74,17 +75,16 @@ class OutsideGuard:
     def _may_segment_leave(self, packet: bytes, start: int, port: int) -> bool:
         key = packet[16:20] + packet[start : start + 4]
         flags = packet[start + 13]
-        data = packet[start + (packet[start + 12] >> 4) * 4 :]
-        is_first = flags & (_SYN | _ACK) == _SYN
+        is_first = flags & (SYN | ACK) == SYN
         if is_first:
             self._streams[key] = self._by_address(packet, port)
         connection = self._streams.get(key)
-        if connection is None or flags & _RST:  # without a stream, the other side has connected
+        if connection is None or flags & RST:  # without a stream, the other side has connected
             return True
-        if data or is_first:
+        if payload(packet) or is_first:
             self._record(connection)
         if connection.decision == "blocked":
-            self._send(_reset(packet, start))
+            self._send(_reset(packet))
         return connection.decision != "blocked"
 
     def _by_address(self, packet: bytes, port: int) -> OutsideConnection:

@@ -94,10 +94,16 @@ def original_size(packet: bytes) -> int:
 
 
 def tcp_packet(
-    addresses: bytes, ports: tuple[int, int], sequence: int, acknowledged: int, flags: int, data: bytes = b""
+    addresses: bytes,
+    ports: tuple[int, int],
+    sequence: int,
+    acknowledged: int,
+    flags: int,
+    data: bytes = b"",
+    window: int = 0xFFFF,
 ) -> bytes:
-    """Return a packet without checksums, for traffic that never had the form of packets. The source comes first."""
-    header = struct.pack("!HHIIBBHI", *ports, sequence % 2**32, acknowledged % 2**32, 5 << 4, flags, 0xFFFF, 0)
+    """Return a packet without checksums. The source comes first."""
+    header = struct.pack("!HHIIBBHI", *ports, sequence % 2**32, acknowledged % 2**32, 5 << 4, flags, window, 0)
     return _ip_packet(addresses, TCP, header + data)
 
 

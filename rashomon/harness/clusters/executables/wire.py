@@ -268,12 +268,12 @@ class PacketForwarder:
         if not is_probe and not self.apply_mode(packet, start, link, is_response, rule):
             return
         due = 0.0 if is_probe else self.apply_delays(packet, start, link, is_response, rule)
-        if due is not None:
-            due = self.apply_packet_faults(packet, target, link, due, rule)
+        if due is None or (due := self.apply_packet_faults(packet, target, link, due, rule)) is None:
+            return
         if due:
             self.count(link, "delayed")
             self.call_at(due, lambda: self.write(target, packet))
-        elif due is not None:
+        else:
             self.write(target, packet)
 
     def withholds(self, key: bytes, link: LinkAddresses, is_response: bool, packet: bytes) -> bool:
@@ -329,7 +329,7 @@ class PacketForwarder:
             return False
         is_trigger = mode == "reset" and _has_data(packet, start) and (rule["resets_any_data"] or not is_response)
         if is_trigger and random.random() < rule["share"]:
-            return self.reset_connection(packet, start, link, is_response)
+            return self.reset_connection(packet, link, is_response)
         return True
 
     def apply_delays(
@@ -353,7 +353,7 @@ class PacketForwarder:
             due = max(due, now) + rule["latency_ms"] / 1000
         return due
 
-    def reset_connection(self, packet: bytes, start: int, link: LinkAddresses, is_response: bool) -> bool:
+    def reset_connection(self, packet: bytes, link: LinkAddresses, is_response: bool) -> bool:
         """Reset the connection of a packet, and return whether the packet passes. Every second request does, so that half
         of the affected operations take effect.
         """
@@ -361,7 +361,7 @@ class PacketForwarder:
         if not is_response and not self.is_measurement:
             self.reset_requests[link] += 1
             if self.reset_requests[link] % 2:
-                self.write(self.devices[link[0]], _reset(packet, start))
+                self.reset_sender(packet)
                 return True
         self.reset_both_ends(packet)
         return False
@@ -376,11 +376,11 @@ class PacketForwarder:
         self.write(self.devices[packet[16:20]], packet)
 
     def reset_both_ends(self, packet: bytes) -> None:
-        self.write(self.devices[packet[16:20]], _reset(packet, (packet[0] & 15) * 4, forward=True))
+        self.deliver(_reset(packet, forward=True))
         self.reset_sender(packet)
 
     def reset_sender(self, packet: bytes) -> None:
-        self.write(self.devices[packet[12:16]], _reset(packet, (packet[0] & 15) * 4))
+        self.deliver(_reset(packet))
 
     def link_name(self, link: LinkAddresses) -> str:
         return f"{self.names[link[0]]}->{self.names[link[1]]}"
@@ -418,7 +418,7 @@ class PacketForwarder:
 
         self.watch(connection.fileno(), respond)
 
-    def ping(self, source: str, target: str, timeout_seconds: float, done: Callable[..., None]) -> None:
+    def ping(self, done: Callable[..., None], source: str, target: str, timeout_seconds: float) -> None:
         """Connect from `source` to `target` and wait for an echo. Calls `done` with the fields of a `Ping`."""
         began = time.monotonic()
         connection = self.open_socket(source)
@@ -460,12 +460,12 @@ class PacketForwarder:
 
     def probe(
         self,
+        done: Callable[..., None],
         source: str,
         target: str,
         messages: int,
         late_seconds: float,
         as_responses: bool,
-        done: Callable[[dict[str, int]], None],
     ) -> None:
         """Send one UDP probe message per millisecond from `source` to `target`, and count the lost, duplicated and late
         messages.
@@ -509,7 +509,7 @@ class PacketForwarder:
             first = list(dict.fromkeys(arrived))
             late = sum(number < newest for number, newest in zip(first, itertools.accumulate(first, max), strict=True))
             duplicated = len(arrived) - len(first)
-            done({"sent": messages, "lost": messages - len(first), "duplicated": duplicated, "late": late})
+            done(counts={"sent": messages, "lost": messages - len(first), "duplicated": duplicated, "late": late})
 
         self.watch(receiver.fileno(), receive)
         send(0)
@@ -587,11 +587,9 @@ class PacketForwarder:
             self.replace_rules(request["rules"])
             reply()
         elif "ping" in request:
-            source, target, seconds = request["ping"]
-            self.ping(source, target, seconds, reply)
+            self.ping(reply, *request["ping"])
         elif "probe" in request:
-            source, target, messages, late_seconds, as_responses = request["probe"]
-            self.probe(source, target, messages, late_seconds, as_responses, lambda counts: reply(counts=counts))
+            self.probe(reply, *request["probe"])
         elif request.keys() & {"follow", "watch", "exchanges", "details", "release"}:
             reply(**self.tracker.respond(request))
         elif "refusals" in request:
@@ -631,36 +629,28 @@ def _is_acknowledgment(packet: bytes, start: int) -> bool:
     return bool(flags & (_ACK | _RST)) and not flags & _FIN
 
 
-def _reset(packet: bytes, start: int, forward: bool = False) -> bytes:
+def _reset(packet: bytes, forward: bool = False) -> bytes:
     """Return a TCP reset packet (RFC 9293, 3.5.2) addressed to the sender of `packet`. With `forward`, the reset is
     addressed to the receiver instead, and takes the place of `packet`.
     """
-    source, target = packet[12:16], packet[16:20]
-    ports, sequence, acknowledged = (
-        packet[start : start + 4],
-        packet[start + 4 : start + 8],
-        packet[start + 8 : start + 12],
-    )
-    flags = _RST
-    if not forward:
+    start = (packet[0] & 15) * 4
+    addresses = packet[12:20]
+    source_port, target_port, sequence, acknowledged = struct.unpack_from("!HHII", packet, start)
+    if forward:
+        reset = packet_log.tcp_packet(addresses, (source_port, target_port), sequence, acknowledged, _RST, window=0)
+    else:
         is_first = bool(packet[start + 13] & _SYN)
-        size = len(packet) - start - (packet[start + 12] >> 4) * 4 + is_first
-        after = struct.pack("!I", (struct.unpack("!I", sequence)[0] + size) & 0xFFFFFFFF)
-        source, target, ports = target, source, ports[2:] + ports[:2]
-        sequence, acknowledged, flags = (bytes(4) if is_first else acknowledged), after, _RST | _ACK
-    segment = ports + sequence + acknowledged + struct.pack("!BBHHH", 5 << 4, flags, 0, 0, 0)
-    checksum = _checksum(source + target + struct.pack("!HH", _TCP, len(segment)) + segment)
-    segment = segment[:16] + checksum + segment[18:]
-    header = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 20 + len(segment), 0, 0, 64, _TCP, 0, source, target)
-    return header[:10] + _checksum(header) + header[12:] + segment
+        addresses = addresses[4:] + addresses[:4]
+        after = sequence + len(exchanges.payload(packet)) + is_first
+        ports = target_port, source_port
+        reset = packet_log.tcp_packet(addresses, ports, 0 if is_first else acknowledged, after, _RST | _ACK, window=0)
+    checksum = _checksum(addresses + struct.pack("!HH", _TCP, 20) + reset[20:])
+    return reset[:10] + _checksum(reset[:20]) + reset[12:36] + checksum + reset[38:]
 
 
 def _checksum(data: bytes) -> bytes:
     """Return the Internet checksum (RFC 1071) of `data`, whose length must be even."""
-    total = sum(struct.unpack(f"!{len(data) // 2}H", data))
-    while total >> 16:
-        total = (total >> 16) + (total & 0xFFFF)
-    return struct.pack("!H", ~total & 0xFFFF)
+    return (-int.from_bytes(data) % 0xFFFF).to_bytes(2)  # a one's complement sum is a sum modulo 0xFFFF
 
 
 # Namespaces and devices

@@ -81,22 +81,23 @@ class Processes(Host):
         return replace(place, folder=directory, token=children.token, ends_with_stdin=ends_with_stdin)
 
     def start(self, place: Place, system: System) -> None:
-        self._stops.pop(place.replica, None)
+        replica = place.replica
+        self._stops.pop(replica, None)
         programs = self._programs_at(place, system)
-        if not (directory := self._children.directory / place.replica).exists():
+        if not (directory := self._children.directory / replica).exists():
             directory.mkdir()
         is_prepared = Path(PREPARED_ELSEWHERE.format(directory)).exists()
         if self._enter and programs.prepare and not (is_prepared or any(directory.iterdir())):
             Path(PREPARING.format(directory)).touch()
         if self._server is None:
             self._start_call_server(system)
-        self._disks.before_start(place.replica, directory, system.harness_files, programs.project, system.is_traced)
-        self._disks.archive_files(place.replica, programs)
-        if Interception.POINTS in system.interceptions.get(place.replica, Interception(0)):
-            self._disks.watch_first_start(place.replica)
-        log = self._children.log_path(place.replica)
-        self._log_offsets[place.replica] = log.stat().st_size if log.exists() else 0
-        self._spawn(place.replica, place.replica, programs)
+        self._disks.before_start(replica, directory, system.harness_files, programs.project, system.is_traced)
+        self._disks.archive_files(replica, programs)
+        if Interception.POINTS in system.interceptions.get(replica, Interception(0)):
+            self._disks.watch_first_start(replica)
+        log = self._children.log_path(replica)
+        self._log_offsets[replica] = log.stat().st_size if log.exists() else 0
+        self._spawn(replica, replica, programs)
 
     def _programs_at(self, place: Place, system: System) -> Programs:
         return system.programs_at(place)

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import asdict
+from itertools import starmap
 from pathlib import Path
 from typing import Any
 
@@ -206,11 +207,10 @@ class _VolumeFiles:
 
 
 def _loss_in(response: Mapping[str, Any]) -> Loss:
-    files = [LostFile(*file) for file in response["files"]]
     files = [
         file._replace(
             partial=file.partial and PartialFile(*file.partial), undone=file.undone and UndoneEntry(*file.undone)
         )
-        for file in files
+        for file in starmap(LostFile, response["files"])
     ]
     return Loss(sum(file.lost_bytes for file in files), response["kept"], files)

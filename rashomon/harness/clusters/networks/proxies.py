@@ -109,7 +109,7 @@ class Proxies(ProxiedLinks):
         self._create(self._ports[PROXY], {link: self._proxy(link) for link in all_links(self.replicas)})
 
     def _proxy(self, link: Link) -> ProxyAddress:
-        return ProxyAddress(f"{HOST}:{self._ports[str(link)]}", f"{HOST}:{self._ports[link.target]}")
+        return ProxyAddress(self.address(link), f"{HOST}:{self._ports[link.target]}")
 
     def facts(self) -> dict[str, Any]:
         return {"token": self._children.token, "ports": self._ports}
@@ -182,7 +182,7 @@ class ProxiesToRunning(Proxies):
         return link.target
 
     def _proxy(self, link: Link) -> ProxyAddress:
-        return ProxyAddress(f"{HOST}:{self._ports[str(link)]}", self._addresses[link.target])
+        return ProxyAddress(super().address(link), self._addresses[link.target])
 
     def facts(self) -> dict[str, Any]:
         return {"namespaces": {}}

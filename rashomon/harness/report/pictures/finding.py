@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import KW_ONLY, dataclass, replace
 from itertools import count, pairwise
 
 from rashomon.harness.checkers.result import CheckResult, CrashEvidence, Finding, MessageExplanation
@@ -247,12 +247,8 @@ def _longest_linear_gap(busy: Sequence[tuple[float, float]]) -> float:
 
 
 def _round_step(minimum: float) -> int:
-    size = 1
-    while True:
-        for factor in (1, 2, 5):
-            if size * factor >= minimum:
-                return size * factor
-        size *= 10
+    steps = (factor * int(10**digits) for digits in count() for factor in (1, 2, 5))
+    return next(step for step in steps if step >= minimum)
 
 
 @dataclass(frozen=True)
@@ -293,12 +289,13 @@ class FindingView:
     ended: int
     picture: Picture | None
     """The picture of the finding's operations, or None if it has no operations."""
-    crash: CrashEvidence | None = field(default=None, kw_only=True)
-    scene: SceneProof | None = field(default=None, kw_only=True)
-    served_by: str | None = field(default=None, kw_only=True)
+    _: KW_ONLY
+    crash: CrashEvidence | None = None
+    scene: SceneProof | None = None
+    served_by: str | None = None
     """The replica that responded to the stale read. None for other anomalies, and if that read or replica is unknown."""
-    missed_write: DisplayedOperation | None = field(default=None, kw_only=True)
-    has_other_key: bool = field(default=False, kw_only=True)
+    missed_write: DisplayedOperation | None = None
+    has_other_key: bool = False
     """Whether a read returned a value that was written only to another key."""
     explanation: str = ""
     """What the messages behind a finding about a program show, or why a value cannot be followed."""

@@ -345,13 +345,14 @@ class HttpDescription(DescriptionPart):
         saved: set[str] = set()
         taken = self.credential_names.union(*(step.save for step in flow.setup))
         for place, step in flow.steps():
+            key_path = "flows", name, *place
             if place.section == "actions":
-                _check_action(step, taken, flow.saved_by_actions - taken, ("flows", name, *place))
+                _check_action(step, taken, flow.saved_by_actions - taken, key_path)
             if isinstance(step, HttpRequest):
                 from_login = _saved_by(other for other in self.login if other.user == step.user)
-                _check_names(step, options, sorted(saved | from_login), ("flows", name, *place))
+                _check_names(step, options, sorted(saved | from_login), key_path)
             else:
-                _check_saving(step.save, options, ("flows", name, *place))
+                _check_saving(step.save, options, key_path)
             saved.update(step.save)
 
 

@@ -102,7 +102,8 @@ def _name_database(observers: Any) -> Any:
     """Expand `observe: {database: db}` to an observer that has the name of its service."""
     if not isinstance(observers, dict) or not isinstance(service := observers.get("database"), str):
         return observers
-    others = {name: step for name, step in observers.items() if name != "database"}
+    others = dict(observers)
+    del others["database"]
     return others | {"database" if service in others else service: {"database": service}}
 
 
