@@ -108,7 +108,7 @@ class HalfDoneFinder(FlowFinder):
         return ""
 
     def _ranked(self) -> list[Schedule]:
-        return sorted(self._untried, key=lambda schedule: self._untried[schedule])
+        return sorted(self._untried, key=self._untried.__getitem__)
 
     def _add_schedules(self, order: Order) -> list[Schedule]:
         """Note the schedules of one request as untried, or as left out. Returns those of the first pass."""

@@ -7,7 +7,7 @@ from collections import deque
 from typing import Protocol, runtime_checkable
 
 from rashomon.flows.checkers.checker import finding_of
-from rashomon.flows.checkers.finding_keys import key_of_race
+from rashomon.flows.checkers.details import key_of_race
 from rashomon.flows.checkers.harm import Harm
 from rashomon.flows.checkers.merging import MergedCause, merge_causes
 from rashomon.flows.checkers.serial import SerialModel

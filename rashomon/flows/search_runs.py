@@ -11,9 +11,8 @@ import msgspec
 
 from rashomon.flows.checkers.causes import find_causes
 from rashomon.flows.checkers.checker import FlowsChecker
-from rashomon.flows.checkers.details import details_of
+from rashomon.flows.checkers.details import details_of, keyed_findings
 from rashomon.flows.checkers.evidence import problems_of_flow
-from rashomon.flows.checkers.finding_keys import keyed_findings
 from rashomon.flows.checkers.serial import SerialModel
 from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, causes_first
 from rashomon.harness.explore.real.flow_search import FlowSearch

@@ -14,6 +14,7 @@ from __future__ import annotations
 import json
 import string
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 MessageTemplates = Mapping[str, str | Sequence[str]]
@@ -74,7 +75,7 @@ def _json_value(value: Any) -> str:
         return f"members are {' '.join(value[2])}"
     if len(value) == 2 and isinstance(value[0], int) and isinstance(value[1], list | dict):
         return _shorten(f"{value[0]}: {_json_value(value[1])}")
-    return _join(map(_json_value, value), "; ")
+    return _list(_json_value, value)
 
 
 def _pair(value: Any) -> str:
@@ -87,8 +88,8 @@ def _request(value: Any) -> str:
     return "nothing" if value is None else _json_value(value)
 
 
-def _slots(value: Any) -> str:
-    return _join(map(_slot, value), "; ")
+def _list(describe: Callable[[Any], str], values: Any) -> str:
+    return _join(map(describe, values), "; ")
 
 
 def _slot(value: Any) -> str:
@@ -112,19 +113,11 @@ def _entry(value: Any) -> str:
     return f"{'a no-op' if request is None else _json_value(request)} (term {term})"
 
 
-def _entries(value: Any) -> str:
-    return _join(map(_entry, value), "; ")
-
-
 def _effect(value: Any) -> str:
     """Format an operation's effect `[key, value]` as a phrase such as `k0.0: 17`."""
     if isinstance(value, list | tuple) and len(value) == 2 and isinstance(value[0], str):
         return f"{value[0]}: {_json_value(value[1])}"
     return "no change" if value is None else _json_value(value)
-
-
-def _updates(value: Any) -> str:
-    return _join(map(_update, value), "; ")
 
 
 def _update(value: Any) -> str:
@@ -216,16 +209,16 @@ _FORMATS: Mapping[str, Callable[[Any], str]] = {
     "number": lambda value: f"number {_pair(value)}",
     "version": lambda value: f"version {_pair(value)}",
     "request": _request,
-    "slots": _slots,
+    "slots": partial(_list, _slot),
     "decree": _decree,
     "decrees": lambda value: _shorten("; ".join(map(_decree, value))),
     "entry": _entry,
-    "entries": _entries,
+    "entries": partial(_list, _entry),
     "term": lambda value: f"term {value}",
     "effect": _effect,
     "versioned-value": _versioned_value,
     "update": _update,
-    "updates": _updates,
+    "updates": partial(_list, _update),
     "steps": _steps,
     "modes": _modes,
     "given-back": _released_items,

@@ -116,6 +116,11 @@ class Request(NamedTuple):
     protocol can ignore it.
     """
 
+    @property
+    def id(self) -> tuple[str, int]:
+        """The client and the sequence number, which are the same in every retry of the request."""
+        return self.client, self.sequence
+
 
 class Outcome(NamedTuple):
     """A replica's reply to a client. Create it with `Outcome.ok`, `Outcome.fail` or `Outcome.info`.
@@ -472,6 +477,13 @@ class Protocol(ABC):
     def _reply_from_machine(self, request: Request) -> None:
         """Reply with the operation's result in the current state of `self.machine`, without applying its effect."""
         self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+
+    def _reply_failure(self, request: Request, error: str, leader: str | None = None) -> None:
+        """Reply that the request was certainly not executed."""
+        self.io.reply(request, Outcome.fail(error, leader))
+
+    def _is_query(self, request: Request) -> bool:
+        return self.machine.is_query(request.operation)
 
 
 def _join(names: Iterable[str]) -> str:

@@ -30,7 +30,7 @@ class EarlyFindings:
         """Print what has changed by the end of the run, and return the findings that need no further output."""
         if not self.sentence_by_key:
             return []
-        from rashomon.flows.checkers.finding_keys import keyed_findings  # only flows have early findings
+        from rashomon.flows.checkers.details import keyed_findings  # only flows have early findings
 
         final = dict(keyed_findings(checks))
         self.print_withdrawn(final)

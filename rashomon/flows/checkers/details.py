@@ -1,14 +1,18 @@
-"""The details of each finding of the `flows` checker, which `results.json` stores in the statistic `races`."""
+"""The details of each finding of the `flows` checker, which `results.json` stores in the statistic `races`.
+
+They also give the key by which a finding is recognized in a later check of its run, or in another run.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 
 import msgspec
 from msgspec import Struct
 
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.history.flow_trials import FindingKey
 
 RACES = "races"
 
@@ -56,3 +60,14 @@ def details_of(finding: Finding, checks: Iterable[CheckResult]) -> RaceDetails |
                 with suppress(msgspec.ValidationError):
                     return msgspec.convert(stored, RaceDetails)
     return None
+
+
+def key_of_race(finding: Finding, details: RaceDetails) -> FindingKey:
+    return FindingKey(details.flow, tuple(details.pair), details.hold, finding.anomaly, details.checkpoint)
+
+
+def keyed_findings(checks: Sequence[CheckResult]) -> Iterator[tuple[FindingKey, Finding]]:
+    """Yield the races and half-done requests among the findings of a run."""
+    for finding in (finding for check in checks for finding in check.findings):
+        if details := details_of(finding, checks):
+            yield key_of_race(finding, details), finding

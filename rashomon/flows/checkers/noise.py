@@ -275,7 +275,7 @@ class Noise:
         fields |= {path: self._changes(path, trial) for path in sorted(self.counters)}
 
         cells = _whole_rows(cells_by_row)
-        for row in sorted(cells, key=lambda row: cells[row]):
+        for row in sorted(cells, key=cells.__getitem__):
             fields.setdefault((*row.path[:-1], ROWS), []).append(cells[row])
         fields |= self._equalities.fields(self._varying_values(trial), cells)
         if ignore := self._plan.ignore:

@@ -129,7 +129,7 @@ def rank_pairs(requests: Sequence[ReplayedRequest]) -> list[RequestPair]:
             distance=second.recorded.number - first.recorded.number,
         )
         repetitions[behavior] += 1
-    return sorted(rank_by_pair, key=lambda pair: rank_by_pair[pair])
+    return sorted(rank_by_pair, key=rank_by_pair.__getitem__)
 
 
 def rank_single_requests(requests: Sequence[ReplayedRequest]) -> list[RequestPair]:

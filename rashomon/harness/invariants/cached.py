@@ -106,8 +106,7 @@ class CachedInvariants(Invariants):
         self.has_started.add(replica)
         if replica in groups[SERVERS]:
             self.paxos.on_start(replica, records_of(SERVERS, records))
-        for record in records_of(LOGS, records):
-            self.on_record(replica, record)
+        self._replay(replica, records_of(LOGS, records))
 
     def on_record(self, replica: str, record: Record) -> None:
         if record["type"] == "started":

@@ -35,8 +35,7 @@ class CausalInvariants(Invariants):
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.vectors[replica], self.held[replica] = dict.fromkeys(self.replicas, 0), {}
-        for record in records:
-            self.on_record(replica, record)
+        self._replay(replica, records)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         vector, held = self.vectors[replica], self.held[replica]

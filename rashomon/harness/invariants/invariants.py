@@ -101,6 +101,11 @@ class Invariants:
         """
         self.context.on_violation(invariant, sentence, *replicas)
 
+    def _replay(self, replica: str, records: Sequence[Record]) -> None:
+        """Pass each record of a journal to `on_record`."""
+        for record in records:
+            self.on_record(replica, record)
+
     def setup(self) -> None:
         """Initialize the state of this object. Called once, before all other methods."""
 

@@ -9,14 +9,18 @@ snapshot, its counts start again from zero, because the operations in the snapsh
 
 from __future__ import annotations
 
+import traceback
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
-from functools import wraps
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Set
+from contextlib import contextmanager
+from copy import deepcopy
+from dataclasses import replace
+from functools import partial, wraps
+from pathlib import Path
 from typing import Any
 
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.invariants.declaration import invariants_of
-from rashomon.harness.invariants.guard import GuardedInvariants, is_builtin
+from rashomon.harness.invariants.declaration import InvariantsBug, invariants_of
 from rashomon.harness.invariants.invariants import Invariants, InvariantsContext, ReplicaClocks, RequestId
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import LogInvariants
@@ -203,7 +207,7 @@ class InvariantMonitor:
         """
         if outcome.type != "ok" or self._is_query(request.operation):
             return
-        result, first = self._results.setdefault((request.client, request.sequence), (outcome.result, replica))
+        result, first = self._results.setdefault(request.id, (outcome.result, replica))
         if result != outcome.result and copy(result) != copy(outcome.result):
             self._add_violation(
                 ONE_RESULT,
@@ -352,7 +356,7 @@ class Executions:
 
     def on_request(self, request: Request) -> None:
         """Record that a request has reached a replica."""
-        self._requests.setdefault(encode(request.operation), set()).add((request.client, request.sequence))
+        self._requests.setdefault(encode(request.operation), set()).add(request.id)
 
     def check(self, replica: str, operation: Operation, text: bytes, times: int) -> None:
         requests = len(self._requests.get(text, ()))
@@ -441,3 +445,80 @@ def _watched(machine: type[Machine]) -> type[Machine]:
             return _new, (machine,), state
 
     return Watched
+
+
+class GuardedInvariants(Invariants):
+    """Forwards every call to a user's invariants. Stores their first exception in `bug`, and then stops forwarding.
+
+    The exception is not raised immediately, because the simulator would blame the handler or the fault that is running.
+    Objects that the replicas also use are copied, so that the invariants cannot change the run.
+    """
+
+    def __init__(self, declared: type[Invariants], context: InvariantsContext) -> None:
+        super().__init__(context)
+        self.bug: InvariantsBug | None = None
+        self._declared = declared
+        for method in ("on_start", "on_record", "on_compact", "on_message", "on_wipe"):  # these need no copies
+            setattr(self, method, partial(self._forward, method))
+        with self._catch_bug("setup"):
+            self._guarded = declared(replace(context, on_violation=self._on_violation))
+
+    def on_receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
+        self._forward("on_receive", replica, sender, deepcopy(message), sent_at)
+
+    def on_request(self, replica: str, request: Request) -> None:
+        self._forward("on_request", replica, deepcopy(request))
+
+    def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+        self._forward("on_reply", replica, deepcopy(request), deepcopy(outcome), position)
+
+    def executed(self) -> Collection[RequestId]:
+        if self.bug is None:
+            with self._catch_bug("executed"):
+                return frozenset(self._guarded.executed())
+        return ()
+
+    def unavailable_reason(self, survivors: Set[str]) -> str | None:
+        if self.bug is None:
+            with self._catch_bug("unavailable_reason"):
+                return self._guarded.unavailable_reason(survivors)
+        return None
+
+    def _forward(self, method: str, *arguments: Any) -> None:
+        if self.bug is None:
+            with self._catch_bug(method):
+                getattr(self._guarded, method)(*arguments)
+
+    def _on_violation(self, *arguments: object) -> None:
+        for argument in arguments:
+            if not isinstance(argument, str):
+                raise TypeError(
+                    f"the arguments of violated(invariant, sentence, *replicas) are strings, not {argument!r}"
+                )
+        self.context.on_violation(*arguments)
+
+    @contextmanager
+    def _catch_bug(self, method: str) -> Iterator[None]:
+        try:
+            yield
+        except (Exception, SystemExit) as error:
+            raised = " ".join(f"{type(error).__name__}: {error}".split()).removesuffix(":")
+            self.bug = InvariantsBug(
+                f"a bug in the invariants of {self.context.protocol.__name__}: {self._declared.__name__}.{method} raised "
+                f"{raised}{self._location(error)}; fix the invariants, and report violations only with `self.violated`"
+            )
+
+    def _location(self, error: BaseException) -> str:
+        """Return the location of the innermost traceback frame in the user's code, such as ` (copies.py, line 12)`, or ""."""
+        modules = {base.__module__ for base in self._declared.__mro__ if not is_builtin(base)}
+        for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
+            if frame.f_globals.get("__name__") in modules:
+                return f" ({Path(frame.f_code.co_filename).name}, line {line})"
+        return ""
+
+
+def is_builtin(invariants: type) -> bool:
+    """Return whether an invariants class is defined in this package. Returns False for a user's subclass of a built-in
+    class.
+    """
+    return invariants.__module__.startswith(f"{__package__}.")

@@ -269,7 +269,7 @@ class PartitionedInvariants(Invariants):
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         if outcome.type != "ok" or self.machine.is_query(request.operation):
             return
-        known = self.results.get((request.client, request.sequence))
+        known = self.results.get(request.id)
         if known is None or copy(known) != copy(outcome.result):
             self.violated(
                 CORRECT_REPLIES, describe_wrong_reply(replica, request, outcome, known is not None, known), replica

@@ -34,8 +34,7 @@ class PrimaryBackupInvariants(Invariants):
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.clients[replica], self.positions[replica] = {}, ("", 0, 0)
-        for record in records:
-            self.on_record(replica, record)
+        self._replay(replica, records)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         before, known = self.positions[replica], self.clients[replica]

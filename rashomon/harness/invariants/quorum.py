@@ -47,8 +47,7 @@ class QuorumInvariants(Invariants):
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         for copies in self.copies.values():
             copies.pop(replica, None)
-        for record in records:
-            self.on_record(replica, record)
+        self._replay(replica, records)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         before = {key: copies[replica] for key, copies in self.copies.items() if replica in copies}
@@ -97,7 +96,7 @@ class QuorumInvariants(Invariants):
             known = self.versions.get((key, as_json(outcome.result)), [])
             candidates = [NO_BALLOT, *known] if outcome.result is None else known
         else:
-            candidates = [self.writes.get((request.client, request.sequence), NO_BALLOT)]
+            candidates = [self.writes.get(request.id, NO_BALLOT)]
         copies = self.copies.get(key, {}).values()
         stored = [
             version

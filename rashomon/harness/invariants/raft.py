@@ -112,14 +112,12 @@ class RaftInvariants(LogInvariants):
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.incarnations[replica] += 1
         self.journals[replica] = JournalState(replica, self.journals[replica].disk)
-        for record in records:
-            self.on_record(replica, record)
+        self._replay(replica, records)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         before = self.journals[replica]
         after = self.journals[replica] = JournalState(replica, before.disk)
-        for record in records:
-            self.on_record(replica, record)
+        self._replay(replica, records)
         if after.term < before.term or (after.term == before.term and before.voted not in (None, after.voted)):
             invariant = TERM if after.term < before.term else ONE_VOTE
             self.violated(

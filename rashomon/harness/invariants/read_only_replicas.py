@@ -26,8 +26,7 @@ class ReadOnlyReplicasInvariants(Invariants):
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.numbers[replica] = 0
-        for record in records:
-            self.on_record(replica, record)
+        self._replay(replica, records)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         before = self.numbers[replica]
@@ -64,7 +63,7 @@ class ReadOnlyReplicasInvariants(Invariants):
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         if outcome.type != "ok" or self.machine.is_query(request.operation):
             return
-        known = self.results.get((request.client, request.sequence))
+        known = self.results.get(request.id)
         if known is None or known[1] != outcome.result:
             sentence = describe_wrong_reply(replica, request, outcome, known is not None, known and known[1])
             self.violated(CORRECT_REPLIES, sentence, replica)

@@ -35,8 +35,7 @@ class TwoPhaseCommitInvariants(LogInvariants):
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.stored[replica], self.in_doubt[replica] = 0, None
-        for record in records:
-            self.on_record(replica, record)
+        self._replay(replica, records)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         before = self.in_doubt[replica]

@@ -51,9 +51,9 @@ class Bank(TransactionWorkload):
 
     def steps(self, rng: Random, is_read_only: bool) -> list[PlannedStep]:
         if is_read_only:
-            return [("r", account) for account in range(self.options.keys)]
+            return [("r", account) for account in self.slots]
         # Write the accounts in sorted order to avoid deadlocks, which some databases detect only after a second.
-        return [("append", account) for account in sorted(rng.sample(range(self.options.keys), 2))]
+        return [("append", account) for account in sorted(rng.sample(self.slots, 2))]
 
     def value(self, unique: int, before: Sequence[Step]) -> Any:
         if before:
@@ -65,4 +65,4 @@ class Bank(TransactionWorkload):
 
     def read_together(self, keys: Sequence[str]) -> Iterable[Sequence[str]]:
         banks = dict.fromkeys(key.partition("_")[2] for key in keys)
-        return [[f"{self.key_prefix}{account}_{bank}" for account in range(self.options.keys)] for bank in banks]
+        return [[f"{self.key_prefix}{account}_{bank}" for account in self.slots] for bank in banks]

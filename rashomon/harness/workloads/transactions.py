@@ -256,23 +256,26 @@ class TransactionWorkload(Workload):
         """
         samples = 1000
         writes = _count_writes(type(self), self.options.model_dump_json(), samples)
-        return [
-            writes[slot] * self.clients / samples / (len(self.sql_levels) or 1) for slot in range(self.options.keys)
-        ]
+        return [writes[slot] * self.clients / samples / (len(self.sql_levels) or 1) for slot in self.slots]
 
     @cached_property
     def _weights(self) -> Sequence[float]:
-        return list(itertools.accumulate((slot + 1) ** -self.options.skew for slot in range(self.options.keys)))
+        return list(itertools.accumulate((slot + 1) ** -self.options.skew for slot in self.slots))
+
+    @cached_property
+    def slots(self) -> range:
+        """The numbers of the keys that are in use at the same time."""
+        return range(self.options.keys)
 
     def choose_keys(self, rng: Random, count: int) -> list[int]:
-        return rng.choices(range(self.options.keys), cum_weights=self._weights, k=count)
+        return rng.choices(self.slots, cum_weights=self._weights, k=count)
 
     def read_only_steps(self, rng: Random) -> list[PlannedStep]:
         """Return the steps of a read-only transaction. It reads many keys, so that its result reveals the commit order
         of other transactions.
         """
         if self.options.keys <= _MAX_READ_KEYS and rng.random() < self.options.read_all:
-            return [("r", slot) for slot in range(self.options.keys)]
+            return [("r", slot) for slot in self.slots]
         keys = self.choose_keys(rng, rng.randint(2, _MAX_READ_KEYS))
         return [("r", slot) for slot in dict.fromkeys(keys)]
 

@@ -95,7 +95,7 @@ class LocalReads(Bug, MultiPaxos):
     rule = "A read must go through the log, like any other request."
 
     def on_request(self, request: Request) -> None:
-        if self.machine.is_query(request.operation):
+        if self._is_query(request):
             self._reply_from_machine(request)
         else:
             super().on_request(request)
@@ -107,7 +107,7 @@ class LeaderReadsLocally(Bug, MultiPaxos):
     shows_under = ("partition", "pause")
 
     def on_request(self, request: Request) -> None:
-        if self.leading and self.machine.is_query(request.operation):
+        if self.leading and self._is_query(request):
             self._reply_from_machine(request)
         else:
             super().on_request(request)

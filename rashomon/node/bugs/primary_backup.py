@@ -34,8 +34,7 @@ class ReturnsWithoutState(Bug, PrimaryBackup):
     shows_under = ("kill",)
 
     def _on_state(self, sender: str, view: View, message: Message) -> None:
-        own = {"machine": self.machine.snapshot(), "clients": dict(self.clients)}
-        super()._on_state(sender, view, {**message, **own})
+        super()._on_state(sender, view, {**message, **self._machine_and_clients()})
 
 
 class NoIdempotence(Bug, PrimaryBackup):

@@ -33,7 +33,7 @@ class CopiesTakeWrites(Bug, ReadOnlyReplicas):
     rule = "Only the origin may execute writes."
 
     def on_request(self, request: Request) -> None:
-        if self.machine.is_query(request.operation):
+        if self._is_query(request):
             super().on_request(request)
         else:
             self.io.reply(request, self._change(request.client, request.sequence, request.operation))

@@ -37,6 +37,3 @@ class Counter(Keyed):
 
     def compute(self, state: Any, f: str, value: Any) -> Executed:
         return Executed(state, None) if f == "read" else Executed(state + value, state + value)
-
-    def next_state(self, state: Any, effect: Any) -> Any:
-        return effect

@@ -57,9 +57,12 @@ class Keyed(StateByKey):
         changes.
         """
 
-    @abstractmethod
     def next_state(self, state: Any, effect: Any) -> Any:
-        """Return the state after an effect that `compute` returned. Must not change `state` itself."""
+        """Return the state after an effect that `compute` returned. Must not change `state` itself.
+
+        By default, the effect is the new state.
+        """
+        return effect
 
     def execute(self, operation: Operation) -> Executed:
         key = operation["key"]

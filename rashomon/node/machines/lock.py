@@ -44,6 +44,3 @@ class Lock(Keyed):
         if f == "acquire":
             return Executed(False, None) if owner is not None else Executed(token + 1, [value, token + 1])
         return Executed(True, [None, token]) if owner == value else Executed(False, None)
-
-    def next_state(self, state: Any, effect: Any) -> Any:
-        return effect

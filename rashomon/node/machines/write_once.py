@@ -38,6 +38,3 @@ class WriteOnce(Keyed):
         if f == "read":
             return Executed(state, None)
         return Executed(True, value) if state is None else Executed(False, None)
-
-    def next_state(self, state: Any, effect: Any) -> Any:
-        return effect

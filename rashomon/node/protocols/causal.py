@@ -243,7 +243,7 @@ class Causal(RecordCountingProtocol):
         if self.machine.is_query(operation):
             self._reply_from_machine(request)
         elif operation["f"] not in BLIND:
-            self.io.reply(request, Outcome.fail("causal offers reads and writes: anything else would need agreement"))
+            self._reply_failure(request, "causal offers reads and writes: anything else would need agreement")
         elif (last := self.clients.get(request.client, -1)) > request.sequence:
             self.io.reply(request, Outcome.info("an earlier request than the last one of this client: forgotten"))
         else:

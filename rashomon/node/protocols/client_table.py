@@ -16,7 +16,8 @@ import zlib
 from collections.abc import Mapping
 from typing import Any
 
-from rashomon.node.protocol import Io, Outcome, Request
+from rashomon.node.machine import Machine
+from rashomon.node.protocol import Io, Outcome, Protocol, ProtocolOptions, Record, Request
 
 _to_json = json.JSONEncoder(sort_keys=True).encode
 
@@ -63,3 +64,28 @@ class ClientTable(dict[str, list[Any]]):
     def digest(self) -> int:
         """Return a checksum of the table's contents. Equal tables have equal checksums."""
         return zlib.crc32(_to_json(self).encode())
+
+
+class ClientTableProtocol(Protocol):
+    """A protocol whose replicated state consists of the state machine and a client table."""
+
+    def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
+        super().__init__(io, machine, options)
+        self.clients = ClientTable()
+        """The last executed request of each client, and its result. It is used to deduplicate retries."""
+
+    def _machine_and_clients(self) -> Record:
+        """Return the fields that hold the replicated state in a snapshot or a state transfer."""
+        return {"machine": self.machine.snapshot(), "clients": dict(self.clients)}
+
+    def _restore_machine_and_clients(self, state: Record) -> None:
+        self.machine.restore(state["machine"])
+        self.clients.restore(state["clients"])
+
+    def _apply_once(self, client: str, sequence: int, operation: Any) -> None:
+        """Apply a request to the state machine and record its result, unless it was already applied."""
+        if not self._is_repeated(client, sequence):
+            self.clients.record(client, sequence, self.machine.apply(operation))
+
+    def _is_repeated(self, client: str, sequence: int) -> bool:
+        return self.clients.covers(client, sequence)

@@ -67,6 +67,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple, Self
 
 from pydantic import Field, model_validator
@@ -75,7 +76,6 @@ from rashomon.node.machine import Machine
 from rashomon.node.option_types import MaxDrift, Seconds
 from rashomon.node.protocol import Io, Message, Record, Request, Status
 from rashomon.node.protocols.raft import Raft, RaftOptions
-from rashomon.node.traits import ProtocolTraits
 
 
 class LeasedPrimaryOptions(RaftOptions):
@@ -126,11 +126,7 @@ class LeasedPrimary(Raft):
     leader_role = "primary"
     Options = LeasedPrimaryOptions
     invariants_class = "rashomon.harness.invariants.leased_primary:LeasedPrimaryInvariants"
-    traits = ProtocolTraits(
-        trigger_messages=("prevote", "prevoted", "vote", "voted", "append", "appended", "heartbeat"),
-        trigger_records=("term", "entries"),
-        cost_rank=80,
-    )
+    traits = replace(Raft.traits, cost_rank=80)
 
     options: LeasedPrimaryOptions
 

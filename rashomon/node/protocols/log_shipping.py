@@ -52,7 +52,6 @@ from pydantic import Field, model_validator
 from rashomon.node.machine import Machine
 from rashomon.node.option_types import Seconds
 from rashomon.node.protocol import Io, Message, Record, Status
-from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.primary_backup import PrimaryBackup, PrimaryBackupOptions, View
 from rashomon.node.traits import ProtocolTraits, ProtocolVariant
 
@@ -200,6 +199,5 @@ class LogShipping(PrimaryBackup):
         """Replace the beginning of the log by a checkpoint."""
         for _ in range(message["applied"] - self.applied + len(self.unapplied)):
             self.unapplied.popleft()
-        self.machine.restore(message["machine"])
-        self.clients = ClientTable(message["clients"])
+        self._restore_machine_and_clients(message)
         self._compact()

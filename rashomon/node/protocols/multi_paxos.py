@@ -108,8 +108,8 @@ from pydantic import Field
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, Observation, is_state_compared
 from rashomon.node.option_types import Count, Seconds
-from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Request, Status, replica_number
-from rashomon.node.protocols.client_table import ClientTable
+from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status, replica_number
+from rashomon.node.protocols.client_table import ClientTableProtocol
 from rashomon.node.protocols.detector import Detector, DetectorOptions
 from rashomon.node.protocols.member_change import PendingMemberChange
 from rashomon.node.protocols.pending import PendingRequests
@@ -205,7 +205,7 @@ class PeerState:
     disk: int
 
 
-class MultiPaxos(Protocol):
+class MultiPaxos(ClientTableProtocol):
     """Multi-Paxos: a replicated log with a stable leader, snapshots and membership changes.
 
     The protocol is linearizable, and is available while a majority of the replicas is running and connected.
@@ -269,8 +269,6 @@ class MultiPaxos(Protocol):
         self.applied = 0
         self.chosen: dict[int, Decree] = {}
         """The decrees that are known to be chosen but cannot be applied yet because an earlier slot is missing, by slot."""
-        self.clients = ClientTable()
-        """The last request of each client: `[sequence, result]`."""
         self.snapshot_slot = 0
         """The last slot that the snapshot on disk contains."""
         self.log: dict[int, Decree] = {}
@@ -343,7 +341,7 @@ class MultiPaxos(Protocol):
         self.snapshot_slot = self.applied
         self._apply_chosen()
         self.highest_ballot = self.promised
-        self._heartbeat(self.io.peers)
+        self._heartbeat()
         self.io.set_timer("tick", self.options.heartbeat_seconds)
         self.io.set_timer("retry", self.options.retry_seconds)
 
@@ -357,7 +355,7 @@ class MultiPaxos(Protocol):
         if self.leading and not self._is_connected():
             self._step_down("no majority is connected")
         self._consider_leading()
-        self._heartbeat(self.io.peers)
+        self._heartbeat()
         self._fetch_if_behind()
         self.pending.expire(self.options.answer_seconds, "proposed, and not yet decided")
         self._follow_members()
@@ -372,7 +370,7 @@ class MultiPaxos(Protocol):
         return {
             "role": self.role,
             "leader": self._leader(),
-            "term": f"{self.promised[0]}.{self.promised[1]}",
+            "term": _ballot_name(self.promised),
             "log_index": max(self.accepted, default=self.applied),
             "commit_index": self.applied,
             "digest": self.machine.digest(),
@@ -395,12 +393,12 @@ class MultiPaxos(Protocol):
     def on_request(self, request: Request) -> None:
         if self._is_repeated(request.client, request.sequence):
             self.clients.reply_if_duplicate(self.io, request)
-        elif (request.client, request.sequence) in self.pending:
+        elif request.id in self.pending:
             self.pending.add(request)
         elif not (self.leading or self.candidacy):
-            self.io.reply(request, Outcome.fail("not the leader", leader=self._leader()))
+            self._reply_failure(request, "not the leader", leader=self._leader())
         elif len(self.queue) >= QUEUE_LIMIT:
-            self.io.reply(request, Outcome.fail("too many requests are queued"))
+            self._reply_failure(request, "too many requests are queued")
         else:
             self.pending.add(request)
             self.queue.append([request.client, request.sequence, request.operation])
@@ -416,13 +414,13 @@ class MultiPaxos(Protocol):
         f, replica = request.operation["f"], request.operation["key"]
         peer = self.peer_states.get(replica)
         if not self.leading:
-            self.io.reply(request, Outcome.fail("not the leader", leader=self._leader()))
+            self._reply_failure(request, "not the leader", leader=self._leader())
         elif f == "join" and replica != self.io.id and (peer is None or not self.detector.is_alive(replica)):
-            self.io.reply(request, Outcome.fail(f"{replica} can't join: {self.io.id} doesn't hear it"))
+            self._reply_failure(request, f"{replica} can't join: {self.io.id} doesn't hear it")
         elif f == "join" and peer is not None and self.members.get(replica, peer.disk) != peer.disk:
-            self.io.reply(request, Outcome.fail(f"{replica} has lost its disk: it has to leave before it joins again"))
+            self._reply_failure(request, f"{replica} has lost its disk: it has to leave before it joins again")
         elif f == "leave" and (problem := self._problem_with_leaving(replica)):
-            self.io.reply(request, Outcome.fail(problem))
+            self._reply_failure(request, problem)
         elif self.change.begin(request, self.options.answer_seconds):
             if f == "join" and replica not in self.members:
                 self.disk_question, self.newcomer_disk = self.io.random.getrandbits(32), None
@@ -499,7 +497,7 @@ class MultiPaxos(Protocol):
             return
         if not self._is_member:
             self._step_down("it is no longer a member")
-            self._heartbeat(self.io.peers)
+            self._heartbeat()
             return
         self.leading = False
         self.proposals.clear()
@@ -523,7 +521,7 @@ class MultiPaxos(Protocol):
 
     def _start_election(self) -> None:
         self.ballot = self._new_ballot()
-        self.io.log(f"starts an election with ballot {self.ballot[0]}.{self.ballot[1]}")
+        self.io.log(f"starts an election with ballot {_ballot_name(self.ballot)}")
         self._promise(self.ballot)
         own = {"applied": self.applied, "accepted": self._accepted_as_json()}
         self.candidacy = Candidacy({self.io.id: own}, self.io.now(), self.io.now())
@@ -556,9 +554,9 @@ class MultiPaxos(Protocol):
         self.awaits_members = bool(entries) and _is_membership_change(entries[-1][1])
         self.last_inherited = self.applied + len(entries)
         self.next_slot = self.last_inherited + 1
-        self.io.log(f"leads with ballot {self.ballot[0]}.{self.ballot[1]}; {len(entries)} slots to resolve")
+        self.io.log(f"leads with ballot {_ballot_name(self.ballot)}; {len(entries)} slots to resolve")
         self._propose(entries)
-        self._heartbeat(self.io.peers)
+        self._heartbeat()
         self._propose_queued()
 
     def _decrees_to_propose(self, promises: Iterable[Message]) -> NumberedDecrees:
@@ -676,7 +674,7 @@ class MultiPaxos(Protocol):
             delay = self.io.random.uniform(0.2, 1.0) * self.options.retry_seconds * 2**self.rejections
             self.rejections = min(self.rejections + 1, 4)
             self.may_lead_after = self.io.now() + delay
-            self._step_down(f"ballot {ballot[0]}.{ballot[1]} is higher")
+            self._step_down(f"ballot {_ballot_name(ballot)} is higher")
 
     # ---- acceptor
 
@@ -688,8 +686,7 @@ class MultiPaxos(Protocol):
     def _accept(self, ballot: Ballot, slot: int, decree: Decree) -> None:
         self.promised = ballot
         self.accepted[slot] = AcceptedDecree(ballot, decree)
-        record = {"type": "accepted", "ballot": ballot, "slot": slot, "decree": decree, "applied": self.applied}
-        self.io.append(record)
+        self.io.append({"type": "accepted", "ballot": ballot, "slot": slot, "decree": decree, "applied": self.applied})
 
     def _accepted_as_json(self) -> list[list[Any]]:
         return [[slot, *self.accepted[slot]] for slot in sorted(self.accepted)]
@@ -772,30 +769,22 @@ class MultiPaxos(Protocol):
         if client is None:
             self._set_members(operation)
             return
-        if not self._is_repeated(client, sequence):
-            result = self.machine.apply(operation)
-            self.clients.record(client, sequence, result)
+        self._apply_once(client, sequence, operation)
         self.pending.reply_to_applied((client, sequence))
-
-    def _is_repeated(self, client: str, sequence: int) -> bool:
-        return self.clients.covers(client, sequence)
 
     # ---- snapshots and catching up
 
     def _snapshot(self) -> Message:
-        machine, clients = self.machine.snapshot(), dict(self.clients)
         return {
             "type": "snapshot",
             "applied": self.applied,
-            "machine": machine,
-            "clients": clients,
+            **self._machine_and_clients(),
             "members": self.members,
         }
 
     def _restore(self, snapshot: Message) -> None:
         self.applied = snapshot["applied"]
-        self.machine.restore(snapshot["machine"])
-        self.clients.restore(snapshot["clients"])
+        self._restore_machine_and_clients(snapshot)
         self._set_members(snapshot["members"])
         for slots in (self.accepted, self.chosen):
             for slot in [slot for slot in slots if slot <= self.applied]:
@@ -879,7 +868,7 @@ class MultiPaxos(Protocol):
 
     # ---- heartbeats and leader selection
 
-    def _heartbeat(self, peers: Iterable[str]) -> None:
+    def _heartbeat(self, only_to: str | None = None) -> None:
         message = {
             "type": "heartbeat",
             "ballot": self.ballot if self.leading else self.promised,
@@ -891,12 +880,12 @@ class MultiPaxos(Protocol):
         }
         if self.disk:
             message["disk"] = self.disk
-        for peer in peers:
+        for peer in [only_to] if only_to else self.io.peers:
             self.io.send(peer, message)
 
     def _on_heartbeat(self, sender: str, message: Message) -> None:
         if sender not in self.peer_states and self.io.id not in message["hears"]:
-            self._heartbeat([sender])  # this replica or the sender has just started, so respond immediately
+            self._heartbeat(sender)  # this replica or the sender has just started, so respond immediately
         ballot, applied = _ballot(message["ballot"]), message["applied"]
         self.peer_states[sender] = PeerState(
             ballot,
@@ -1036,3 +1025,7 @@ def _is_membership_change(decree: Decree) -> bool:
 def _ballot(value: Any) -> Ballot:
     number, owner = value
     return number, owner
+
+
+def _ballot_name(ballot: Ballot) -> str:
+    return f"{ballot[0]}.{ballot[1]}"

@@ -62,7 +62,7 @@ from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
 from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status, replica_number
-from rashomon.node.protocols.client_table import ClientTable
+from rashomon.node.protocols.client_table import ClientTableProtocol
 from rashomon.node.protocols.detector import Detector, DetectorOptions
 from rashomon.node.protocols.pending import RequestId
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
@@ -110,7 +110,7 @@ class UncommittedRequest:
     requests: list[Request]
 
 
-class NaiveTwoPhase(RecordCountingProtocol):
+class NaiveTwoPhase(RecordCountingProtocol, ClientTableProtocol):
     """A deliberately unsafe protocol that shows why Paxos is needed.
 
     A coordinator commits a value once a majority has acknowledged it, without ballots or a prepare phase. A crash or a
@@ -156,7 +156,6 @@ class NaiveTwoPhase(RecordCountingProtocol):
         # Durable.
         self.applied = 0
         """The last slot that this replica has executed."""
-        self.clients = ClientTable()
         self.acked: tuple[int, list[Any]] | None = None
         """The last slot that this replica has acknowledged, and the request that was proposed for it."""
         # In memory only.
@@ -224,15 +223,15 @@ class NaiveTwoPhase(RecordCountingProtocol):
     # ---- clients
 
     def on_request(self, request: Request) -> None:
-        key = (request.client, request.sequence)
+        key = request.id
         if not self.coordinates:
-            self.io.reply(request, Outcome.fail("not the coordinator", leader=self.coordinator))
+            self._reply_failure(request, "not the coordinator", leader=self.coordinator)
         elif key in self.waiting:
             self.waiting[key].requests.append(request)
         elif (known := self.clients.outcome(*key)) is not None:
             self.io.reply(request, known)
         elif len(self.waiting) >= QUEUE_LIMIT:
-            self.io.reply(request, Outcome.fail("too many requests wait"))
+            self._reply_failure(request, "too many requests wait")
         else:
             self.waiting[key] = UncommittedRequest(self.io.now(), [request])
             self._begin_next()
@@ -345,14 +344,12 @@ class NaiveTwoPhase(RecordCountingProtocol):
         return {
             "type": "state",
             "applied": self.applied,
-            "machine": self.machine.snapshot(),
-            "clients": dict(self.clients),
+            **self._machine_and_clients(),
         }
 
     def _restore(self, state: Record) -> None:
         self.applied = state["applied"]
-        self.machine.restore(state["machine"])
-        self.clients = ClientTable(state["clients"])
+        self._restore_machine_and_clients(state)
 
     def _compact(self) -> None:
         records: list[Record] = [self._state()]

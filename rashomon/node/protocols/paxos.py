@@ -229,7 +229,7 @@ class Paxos(RecordCountingProtocol):
             return
         agreement = self._agreement(key)
         if len(agreement.waiting) >= WAITING_PER_KEY:
-            self.io.reply(request, Outcome.fail("too many requests wait for this key"))
+            self._reply_failure(request, "too many requests wait for this key")
             return
         agreement.waiting.append(UndecidedRequest(self.io.now(), request))
         if agreement.proposal is None and not agreement.is_due:
@@ -240,20 +240,17 @@ class Paxos(RecordCountingProtocol):
         """Return the key of the Paxos instance that decides this request."""
         return request.operation["key"]
 
-    def _is_query(self, request: Request) -> bool:
-        return self.machine.is_query(request.operation)
-
     def _reply_from_decision(self, request: Request) -> None:
         """Reply to a request whose key is decided, whether this request or a different request was chosen."""
         (client, sequence, _), result = self.decided[request.operation["key"]]
-        if (client, sequence) == (request.client, request.sequence):
+        if (client, sequence) == request.id:
             self.io.reply(request, Outcome.ok(result))
             return
         executed = self.machine.execute(request.operation)
         if executed.effect is None:
             self.io.reply(request, Outcome.ok(executed.result))
         else:
-            self.io.reply(request, Outcome.fail("the one decision for this key was another"))
+            self._reply_failure(request, "the one decision for this key was another")
 
     def _time_out_requests(self, agreement: Agreement) -> None:
         limit = self.io.now() - self.options.answer_seconds
@@ -444,8 +441,9 @@ class Paxos(RecordCountingProtocol):
 
     def _compact(self) -> None:
         """Replace the journal with all decisions, plus the promises and accepted values of the undecided keys."""
-        machine, decided = self.machine.snapshot(), dict(self.decided)
-        records: list[Record] = [{"type": "snapshot", "machine": machine, "decided": decided}]
+        records: list[Record] = [
+            {"type": "snapshot", "machine": self.machine.snapshot(), "decided": dict(self.decided)}
+        ]
         for key, agreement in self.agreements.items():
             if agreement.v_a is not None:
                 records.append({"type": "accepted", "key": key, "n": agreement.n_a, "v": agreement.v_a})

@@ -53,7 +53,7 @@ class PendingRequests:
 
     def add(self, request: Request) -> None:
         """Add a new request, or a retransmitted copy of a request that is already waiting."""
-        id = (request.client, request.sequence)
+        id = request.id
         if id not in self._pending:
             self._pending[id] = _Pending(self._io.now(), None)
         self._pending[id].deliveries.append(request)

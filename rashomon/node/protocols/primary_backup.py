@@ -130,7 +130,7 @@ from rashomon.node.observations import (
 )
 from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status, replica_number
-from rashomon.node.protocols.client_table import ClientTable
+from rashomon.node.protocols.client_table import ClientTableProtocol
 from rashomon.node.protocols.detector import Detector, DetectorOptions
 from rashomon.node.protocols.member_change import PendingMemberChange
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
@@ -260,7 +260,7 @@ class Observed:
     """The epoch and the update number that the replica had reached when `observe` last checked its state."""
 
 
-class PrimaryBackup(RecordCountingProtocol):
+class PrimaryBackup(RecordCountingProtocol, ClientTableProtocol):
     """Primary-backup replication with a heartbeat failure detector and automatic failover.
 
     With synchronous replication, the protocol is linearizable under crashes. A partition or a long pause causes split
@@ -304,8 +304,6 @@ class PrimaryBackup(RecordCountingProtocol):
         self.admitted = io.first_members
         """The replicas that the administrator allows to be members of a view."""
         self.applied = 0
-        self.clients = ClientTable()
-        """The last request of each client that was not a query: `[sequence, result]`."""
         # In memory only.
         self.active = False
         self.life = io.random.getrandbits(32)
@@ -341,7 +339,7 @@ class PrimaryBackup(RecordCountingProtocol):
                 self._install(record["entry"])
         self.record_count = len(records)
         self.highest = self.view.rank
-        self._heartbeat(self.io.peers)
+        self._heartbeat()
         self._lead_if_all_crashed()
         self.io.set_timer("tick", self.options.heartbeat_seconds)
         if self.options.replication == "async" or self.machine.weakly_durable:
@@ -362,7 +360,7 @@ class PrimaryBackup(RecordCountingProtocol):
             self._check_primary()
         else:
             self._lead_if_all_crashed()
-        self._heartbeat(self.io.peers)
+        self._heartbeat()
         if self.record_count > self.options.compact_every:
             self._compact()
 
@@ -403,11 +401,11 @@ class PrimaryBackup(RecordCountingProtocol):
     # ---- clients
 
     def on_request(self, request: Request) -> None:
-        query = self.machine.is_query(request.operation)
+        query = self._is_query(request)
         if query and self.role == "backup" and self.options.reads == "any":
             self.io.reply(request, self._execute(request))
         elif self.role != "primary":
-            self.io.reply(request, Outcome.fail("not the primary", leader=self._leader()))
+            self._reply_failure(request, "not the primary", leader=self._leader())
         elif self.options.replication == "async":
             self.io.reply(request, self._execute(request))
         else:
@@ -459,12 +457,12 @@ class PrimaryBackup(RecordCountingProtocol):
     def on_change(self, request: Request) -> None:
         f, replica = request.operation["f"], request.operation["key"]
         if self.role != "primary":
-            self.io.reply(request, Outcome.fail("not the primary", leader=self._leader()))
+            self._reply_failure(request, "not the primary", leader=self._leader())
         elif f == "join" and not self.detector.is_alive(replica) and replica != self.io.id:
-            self.io.reply(request, Outcome.fail(f"{replica} can't join: {self.io.id} doesn't hear it"))
+            self._reply_failure(request, f"{replica} can't join: {self.io.id} doesn't hear it")
         elif f == "leave" and (set(self.view.members) <= {replica} or set(self.admitted) == {replica}):
             # A primary that has logged its own removal is still in the view, but is no longer in `admitted`.
-            self.io.reply(request, Outcome.fail(f"{replica} can't leave: it is the last member"))
+            self._reply_failure(request, f"{replica} can't leave: it is the last member")
         elif self.change.begin(request, _CHANGE_TIMEOUTS * self.options.failure_timeout_seconds):
             self._log_membership_change(f == "join", replica)
             self.change.index = self.last_required
@@ -490,7 +488,7 @@ class PrimaryBackup(RecordCountingProtocol):
             change.end(Outcome.ok(None))
             if self.io.id not in self.admitted:
                 self._step_down("it was removed from the cluster")
-                self._heartbeat(self.io.peers)
+                self._heartbeat()
         elif change.is_late:
             change.end(Outcome.info(f"it isn't known yet whether {change.replica} can {change.f}"))
 
@@ -580,14 +578,12 @@ class PrimaryBackup(RecordCountingProtocol):
     # ---- state transfer and compaction
 
     def _state(self) -> Record:
-
         return {
             "type": "state",
             "view": self.view,
             "admitted": self.admitted,
             "applied": self.applied,
-            "machine": self.machine.snapshot(),
-            "clients": dict(self.clients),
+            **self._machine_and_clients(),
         }
 
     def _state_for(self, peer: str) -> Message:
@@ -598,8 +594,7 @@ class PrimaryBackup(RecordCountingProtocol):
         self.view = View.from_json(state["view"])
         self.admitted = tuple(state["admitted"])
         self.applied = state["applied"]
-        self.machine.restore(state["machine"])
-        self.clients = ClientTable(state["clients"])
+        self._restore_machine_and_clients(state)
 
     def _on_state(self, sender: str, view: View, message: Message) -> None:
         if view.rank < self.view.rank or self.io.id not in view.members:
@@ -616,7 +611,7 @@ class PrimaryBackup(RecordCountingProtocol):
         if not self.active:
             self.io.log(f"joined view {view.number} of {sender} at update {self.applied}")
             self.active = True
-            self._heartbeat(self.io.peers)  # from now on this replica may become the next primary
+            self._heartbeat()  # from now on this replica may become the next primary
         self._send(sender, {"type": "ok", "applied": self.applied})
 
     def _compact(self) -> None:
@@ -689,7 +684,7 @@ class PrimaryBackup(RecordCountingProtocol):
     def _send(self, peer: str, message: Message) -> None:
         self.io.send(peer, {**message, "view": self.view})
 
-    def _heartbeat(self, peers: Iterable[str]) -> None:
+    def _heartbeat(self, only_to: str | None = None) -> None:
         hears = {peer: self.peer_states[peer].life for peer in self.detector.alive()}
         message = {
             "type": "heartbeat",
@@ -699,7 +694,7 @@ class PrimaryBackup(RecordCountingProtocol):
             "hears": hears,
             "highest": self.highest,
         }
-        for peer in peers:
+        for peer in [only_to] if only_to else self.io.peers:
             self._send(peer, message)
 
     def _check_backups(self) -> None:
@@ -769,7 +764,7 @@ class PrimaryBackup(RecordCountingProtocol):
         self.highest = max(self.highest, view.rank, tuple(message.get("highest", (0, 0))))
         self._record_peer_state(sender, view, message)
         if message["type"] != "heartbeat" and view.rank < self.view.rank and not view.same_epoch(self.view):
-            self._heartbeat([sender])  # informs the sender of the later view
+            self._heartbeat(sender)  # informs the sender of the later view
         self._follow_view(view, message.get("active", True))
         match message["type"]:
             case "heartbeat":
@@ -788,7 +783,7 @@ class PrimaryBackup(RecordCountingProtocol):
         life, applied = message.get("life", before.life), message.get("applied", before.applied)
         self.peer_states[sender] = PeerState(view, message.get("active", True), applied, life, hears_me)
         if life != before.life and not hears_me:
-            self._heartbeat([sender])  # the sender is waiting for confirmation that its new incarnation is heard
+            self._heartbeat(sender)  # the sender is waiting for confirmation that its new incarnation is heard
 
     def _follow_view(self, view: View, active: bool) -> None:
         """Handle a higher view reported by one of its members: adopt that view, or step down."""

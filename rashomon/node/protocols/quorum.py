@@ -257,13 +257,13 @@ class Quorum(RecordCountingProtocol):
     # ---- clients
 
     def on_request(self, request: Request) -> None:
-        id = (request.client, request.sequence)
+        id = request.id
         if len(self.tasks) + len(self.forwarded) >= PENDING_LIMIT:
-            self.io.reply(request, Outcome.fail("too many requests are open"))
-        elif self.machine.is_query(request.operation):
+            self._reply_failure(request, "too many requests are open")
+        elif self._is_query(request):
             self._begin(QuorumOperation(0, request.operation, self.io.now(), self.io.now(), requests=[request]))
         elif request.operation["f"] not in BLIND:
-            self.io.reply(request, Outcome.fail("quorum offers reads and writes: anything else would need agreement"))
+            self._reply_failure(request, "quorum offers reads and writes: anything else would need agreement")
         elif self._numbered_by(id) == self.io.id:
             task = self._write(id, request.operation)
             if task is None:

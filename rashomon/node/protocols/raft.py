@@ -145,8 +145,7 @@ from pydantic import Field, model_validator
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, Observation, is_state_compared
 from rashomon.node.option_types import Count, Seconds
-from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status
-from rashomon.node.protocols.client_table import ClientTable
+from rashomon.node.protocol import Io, Message, ProtocolOptions, Record, Request, Status
 from rashomon.node.protocols.pending import PendingRequests
 from rashomon.node.protocols.raft_log import Entry, RaftLog
 from rashomon.node.protocols.raft_members import ChangesMembers, InFlight, Progress
@@ -279,8 +278,6 @@ class Raft(ChangesMembers):
         self.log = RaftLog()
         # Entries are applied as soon as they are known to be committed, so `applied` is also the commit index.
         self.applied = 0
-        self.clients = ClientTable()
-        """The last request of each client that was not a query: `[sequence, result]`."""
         self.snapshot_index = 0
         """The last entry that the snapshot on disk contains."""
         # In memory only.
@@ -367,15 +364,15 @@ class Raft(ChangesMembers):
     # ---- clients
 
     def on_request(self, request: Request) -> None:
-        is_query = self.machine.is_query(request.operation)
+        is_query = self._is_query(request)
         if not is_query and self.clients.reply_if_duplicate(self.io, request):
             return
-        if (request.client, request.sequence) in self.pending:
+        if request.id in self.pending:
             self.pending.add(request)
         elif not self.leading:
-            self.io.reply(request, Outcome.fail(f"not the {self.leader_role}", leader=self.leader))
+            self._reply_failure(request, f"not the {self.leader_role}", leader=self.leader)
         elif max(self.log.last_index - self.applied, len(self.reads)) >= UNDECIDED_LIMIT:
-            self.io.reply(request, Outcome.fail("too many requests are not decided yet"))
+            self._reply_failure(request, "too many requests are not decided yet")
         elif is_query:
             self._read(request)
         else:
@@ -385,7 +382,7 @@ class Raft(ChangesMembers):
         """Append a request to the log, and send it to the followers."""
         index = self.log.last_index + 1
         self.pending.add(request)
-        self.pending.record_index(index, [(request.client, request.sequence)])
+        self.pending.record_index(index, [request.id])
         self._write(index, [[self.term, [request.client, request.sequence, request.operation]]])
         self._replicate()
 
@@ -574,7 +571,7 @@ class Raft(ChangesMembers):
         if self.change is not None and self.change.index is None:
             self._give_up_change(f"not the {self.leader_role} any more")
         for read in self.reads:
-            self.io.reply(read.request, Outcome.fail(f"not the {self.leader_role} any more", leader=self.leader))
+            self._reply_failure(read.request, f"not the {self.leader_role} any more", leader=self.leader)
         self.reads.clear()
 
     # ---- the leader's side of the log
@@ -742,13 +739,8 @@ class Raft(ChangesMembers):
             self._compact()
 
     def _apply(self, client: str, sequence: int, operation: Any) -> None:
-        if not self._is_repeated(client, sequence):
-            result = self.machine.apply(operation)
-            self.clients.record(client, sequence, result)
+        self._apply_once(client, sequence, operation)
         self.pending.reply_to_applied((client, sequence))
-
-    def _is_repeated(self, client: str, sequence: int) -> bool:
-        return self.clients.covers(client, sequence)
 
     # ---- snapshots
 
@@ -757,8 +749,7 @@ class Raft(ChangesMembers):
             "type": "snapshot",
             "index": self.applied,
             "index_term": self.log.term(self.applied),
-            "machine": self.machine.snapshot(),
-            "clients": dict(self.clients),
+            **self._machine_and_clients(),
         }
         members = self.members.at(self.applied)
         return {**snapshot, "members": dict(members.disks)} if members.named_at else snapshot
@@ -767,8 +758,7 @@ class Raft(ChangesMembers):
         """Install a snapshot. Entries after the snapshot are kept only if the log contains the snapshot's last entry."""
         index, term = snapshot["index"], snapshot["index_term"]
         self.applied = index
-        self.machine.restore(snapshot["machine"])
-        self.clients.restore(snapshot["clients"])
+        self._restore_machine_and_clients(snapshot)
         keeps_rest = self.log.term(index) == term
         if keeps_rest:
             self.log.remove_up_to(index)

@@ -14,7 +14,8 @@ from typing import Any, NamedTuple
 
 from rashomon.node.machine import Machine
 from rashomon.node.members import Members
-from rashomon.node.protocol import Io, Outcome, Protocol, ProtocolOptions, Record, Request
+from rashomon.node.protocol import Io, Outcome, ProtocolOptions, Record, Request
+from rashomon.node.protocols.client_table import ClientTableProtocol
 from rashomon.node.protocols.pending import PendingRequests
 from rashomon.node.protocols.raft_log import Entry, RaftLog
 
@@ -132,7 +133,7 @@ class MembershipChange:
         return f"{self.replica} {'joins' if self.f == 'join' else 'leaves'}"
 
 
-class ChangesMembers(Protocol):
+class ChangesMembers(ClientTableProtocol):
     """The base class of `Raft` that tracks the current members and, on the leader, carries out membership changes."""
 
     changes_members = True
@@ -251,7 +252,7 @@ class ChangesMembers(Protocol):
             return
         problem = self._problem_with_change(f, replica)
         if problem is not None:
-            self.io.reply(request, Outcome.fail(problem, leader=self.leader))
+            self._reply_failure(request, problem, leader=self.leader)
             return
         now, disks = self.io.now(), self.members.disks
         self.change = MembershipChange(f, replica, [request], now, self.log.last_index, now)

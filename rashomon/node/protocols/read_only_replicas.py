@@ -71,7 +71,7 @@ from rashomon.node.machine import Machine, Operation
 from rashomon.node.observations import Agreed, is_state_compared
 from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import SERVER, SPARE, Io, Message, Outcome, Record, Request, Status
-from rashomon.node.protocols.client_table import ClientTable
+from rashomon.node.protocols.client_table import ClientTableProtocol
 from rashomon.node.protocols.detector import Detector, DetectorOptions
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits, ProtocolVariant
@@ -180,7 +180,7 @@ class Address(NamedTuple):
     until: float
 
 
-class ReadOnlyReplicas(RecordCountingProtocol):
+class ReadOnlyReplicas(RecordCountingProtocol, ClientTableProtocol):
     """One origin for writes, and read-only copies behind a load balancer, as in a web site or a content delivery
     network.
 
@@ -232,8 +232,6 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         # Durable.
         self.last_update = 0
         """The number of the last update that this replica has installed."""
-        self.clients = ClientTable()
-        """On the origin: each client's last request and its result, used to deduplicate retries."""
         # In memory only.
         self.detector = Detector(io, options)
         self.kept: dict[int, Any] = {}
@@ -319,10 +317,10 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     # ---- the balancer
 
     def on_request(self, request: Request) -> None:
-        query = self.machine.is_query(request.operation)
+        query = self._is_query(request)
         target = self._copy_for(request.client) if query else self.origin
         if len(self.tasks) + len(self.fetches) >= PENDING_LIMIT:
-            self.io.reply(request, Outcome.fail("too many requests are open"))
+            self._reply_failure(request, "too many requests are open")
         elif target != self.io.id:
             self.next_id += 1
             self.tasks[self.next_id] = ForwardedRequest(request, target, self.io.now(), self.io.now())
@@ -366,7 +364,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     def _send_task(self, id: int) -> None:
         task = self.tasks[id]
         request, task.sent_at = task.request, self.io.now()
-        if self.machine.is_query(request.operation):
+        if self._is_query(request):
             self.io.send(task.target, {"type": "read", "id": id, "operation": request.operation})
             return
         message = {"type": "change", "id": id, "client": request.client, "sequence": request.sequence}
@@ -375,7 +373,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     def _check_tasks(self) -> None:
         now = self.io.now()
         for id, task in list(self.tasks.items()):
-            query = self.machine.is_query(task.request.operation)
+            query = self._is_query(task.request)
             if task.since < now - self.options.answer_seconds:
                 del self.tasks[id]
                 silent = f"{task.target} has not answered"
@@ -549,14 +547,12 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         return {
             "type": "state",
             "number": self.last_update,
-            "machine": self.machine.snapshot(),
-            "clients": dict(self.clients),
+            **self._machine_and_clients(),
         }
 
     def _restore(self, state: Record) -> None:
         self.last_update = state["number"]
-        self.machine.restore(state["machine"])
-        self.clients = ClientTable(state["clients"])
+        self._restore_machine_and_clients(state)
 
     def _compact(self) -> None:
         self._replace_journal([self._state()])

@@ -73,7 +73,7 @@ from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, is_state_compared
 from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status
-from rashomon.node.protocols.client_table import ClientTable
+from rashomon.node.protocols.client_table import ClientTableProtocol
 from rashomon.node.protocols.pending import RequestId
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits
@@ -132,7 +132,7 @@ class BlockedRead(NamedTuple):
     request: Request
 
 
-class TwoPhaseCommit(RecordCountingProtocol):
+class TwoPhaseCommit(RecordCountingProtocol, ClientTableProtocol):
     """Two-phase commit of every write across all replicas, with a fixed coordinator.
 
     The protocol is linearizable, but writes need every replica, and it blocks while the coordinator is down.
@@ -173,7 +173,6 @@ class TwoPhaseCommit(RecordCountingProtocol):
         self.last_committed = 0
         """The number of the last transaction that this replica has committed."""
         self.prepared: Prepared | None = None
-        self.clients = ClientTable()
         self.aborted: dict[str, int] = {}
         """On the leader: the sequence number of each client's last aborted request."""
         # In memory only.
@@ -214,7 +213,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self._wait_for_decision(self.prepared)
         while self.reads and now - self.reads[0].since > self.options.vote_seconds:
             read = self.reads.popleft().request
-            self.io.reply(read, Outcome.fail("in doubt about an operation, and the leader is silent", self.leader))
+            self._reply_failure(read, "in doubt about an operation, and the leader is silent", self.leader)
         if self.record_count > self.options.compact_every:
             self._compact()
 
@@ -244,10 +243,10 @@ class TwoPhaseCommit(RecordCountingProtocol):
     # ---- clients
 
     def on_request(self, request: Request) -> None:
-        if self.machine.is_query(request.operation):
+        if self._is_query(request):
             self._read(request)
         elif not self.leads:
-            self.io.reply(request, Outcome.fail("not the leader", leader=self.leader))
+            self._reply_failure(request, "not the leader", leader=self.leader)
         elif (known := self._remembered(request)) is not None:
             self.io.reply(request, known)
         else:
@@ -262,7 +261,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         elif len(self.reads) < QUEUE_LIMIT:
             self.reads.append(BlockedRead(self.io.now(), request))
         else:
-            self.io.reply(request, Outcome.fail("too many reads wait here", leader=self.leader))
+            self._reply_failure(request, "too many reads wait here", leader=self.leader)
 
     def _remembered(self, request: Request) -> Outcome | None:
         """Return the outcome of a request that was committed, aborted or superseded by a later request, or None if it
@@ -279,7 +278,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         return None
 
     def _enqueue(self, request: Request) -> None:
-        key = (request.client, request.sequence)
+        key = request.id
         if key in self.waiting:
             self.waiting[key].append(request)
         elif len(self.queue) >= QUEUE_LIMIT:
@@ -348,7 +347,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         assert self.prepared is not None
         number, (client, sequence, _) = self.prepared
         aborted = [] if commit else [(client, sequence)]
-        aborted += sorted((request.client, request.sequence) for request in also_aborted)
+        aborted += sorted(request.id for request in also_aborted)
         self._record_aborted(aborted)
         last_aborted = {client: self.aborted[client] for client, _ in aborted}
         self._append({"type": "decision", "number": number, "commit": commit, "refused": last_aborted})
@@ -440,14 +439,12 @@ class TwoPhaseCommit(RecordCountingProtocol):
             "type": "state",
             "number": self.last_prepared,
             "last": self.last_committed,
-            "machine": self.machine.snapshot(),
-            "clients": dict(self.clients),
+            **self._machine_and_clients(),
         }
 
     def _restore(self, state: Record) -> None:
         self.last_prepared, self.last_committed = state["number"], state["last"]
-        self.machine.restore(state["machine"])
-        self.clients = ClientTable(state["clients"])
+        self._restore_machine_and_clients(state)
         self.aborted = dict(state.get("aborted", {}))
 
     def _compact(self) -> None:

@@ -14,8 +14,7 @@ from rashomon.harness.engine.phases import show_phase
 from rashomon.harness.errors import MissingAbility, RashomonError
 from rashomon.harness.sources import hash_command
 from rashomon.simulation.runs.real_time_checks import rule_out_crash, rule_out_delays, rule_out_failed_start
-from rashomon.simulation.runs.second_run import ReplayCheckedRun, divergence_of_histories
-from rashomon.simulation.runs.simulated import simulate_here
+from rashomon.simulation.runs.simulated import ReplayCheckedRun, divergence_of_histories, simulate_here
 from rashomon.simulation.simulator.event_loop import SECOND
 from rashomon.simulation.simulator.programs.clock_choice import (
     NeedsRealTime,
@@ -110,8 +109,7 @@ class ProgramRun(ReplayCheckedRun):
         else:
             recorded = self._simulate(self.spec, self.progress, self.interrupt)
             write_result(self.directory, recorded)
-            if recorded.trace is not None:
-                write_trace(self.directory, recorded.trace)
+
         if recorded.seconds["setup"] is None:
             rule_out_failed_start(self.spec, self.interrupt)
         else:

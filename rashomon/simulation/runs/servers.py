@@ -32,8 +32,7 @@ from rashomon.harness.systems.by_name import system_of
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.secrets.redact import redact
 from rashomon.simulation.runs.real_time_checks import confirm_in_real_time, rule_out_delays, rule_out_failed_servers
-from rashomon.simulation.runs.second_run import ReplayCheckedRun, divergence_of_histories
-from rashomon.simulation.runs.simulated import simulate_here
+from rashomon.simulation.runs.simulated import ReplayCheckedRun, divergence_of_histories, simulate_here
 from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.simulation.simulator.programs.transcript import OUTSIDE_INPUT, Divergence, Transcript
 from rashomon.simulation.simulator.run import SimulationResult, simulate, write_result, write_trace
@@ -89,8 +88,7 @@ class ServerRun(ReplayCheckedRun):
                 rule_out_failed_servers(self.spec, error, self.interrupt)
             raise
         write_result(self.directory, recorded)
-        if recorded.trace is not None:
-            write_trace(self.directory, recorded.trace)
+
         return recorded
 
     def _rule_out_delays(self, recorded: SimulationResult) -> None:

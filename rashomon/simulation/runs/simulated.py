@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
+from itertools import zip_longest
 
 from rashomon.harness.checkers.result import worst
-from rashomon.harness.engine.phases import ProgressDisplay
+from rashomon.harness.engine.phases import ProgressDisplay, show_phase
 from rashomon.harness.report.trace_file import MAX_TRACED_OPERATIONS
 from rashomon.harness.run_result import SurvivingWrite
 from rashomon.harness.runs.results import RunRecord
@@ -14,6 +16,7 @@ from rashomon.harness.runs.simulated_steps import TOOK, Simulate, SimulatedSteps
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.runs.compare_simulated import compare_simulated
 from rashomon.simulation.runs.surviving_write import find_surviving_write
+from rashomon.simulation.simulator.programs.transcript import OUTSIDE_INPUT, Divergence
 from rashomon.simulation.simulator.run import SimulationResult, simulate, write_result, write_trace
 
 _TRACE_AFTER_NS = 1_000_000_000  # how long the trace continues after the last event of interest
@@ -25,6 +28,8 @@ def simulate_here(spec: RunSpec, progress: ProgressDisplay, interrupt: threading
 
 class SimulatedRun(SimulatedSteps):
     """The steps of a run that are specific to a simulated cluster."""
+
+    compare = staticmethod(compare_simulated)
 
     def __init__(
         self, record: RunRecord, progress: ProgressDisplay, interrupt: threading.Event, simulate: Simulate | None
@@ -70,4 +75,38 @@ class SimulatedRun(SimulatedSteps):
             kept = find_surviving_write(self.spec, list(record.saved_history()), trace)
             record.kept = SurvivingWrite(list(kept.kept_by), kept.sentence) if kept else None
 
-    compare = staticmethod(compare_simulated)
+
+class ReplayCheckedRun(SimulatedRun, ABC):
+    """A run of programs or servers, which are never assumed to be deterministic."""
+
+    _recorded: SimulationResult | None = None
+    """The result of a complete run in virtual time."""
+
+    def after_checks(self) -> None:
+        """If a run in virtual time has a finding, run it again, and record whether it repeats exactly."""
+        record = self._record
+        has_finding = any(check.findings for check in record.checks)
+        if self._recorded is None or not has_finding or self.interrupt.is_set():
+            return
+        show_phase(self.progress, "running again to compare")
+        divergence = self._find_divergence(self._recorded)
+        if self.interrupt.is_set():
+            return
+        record.replayable = divergence is None
+        if divergence is not None:
+            record.divergence = f"{divergence.difference}. Likely cause: {self._likely_cause(divergence)}"
+
+    @abstractmethod
+    def _find_divergence(self, recorded: SimulationResult) -> Divergence | None:
+        """Execute the second run, and return its first difference from the recorded run."""
+
+    def _likely_cause(self, divergence: Divergence) -> str:
+        return divergence.likely_cause
+
+
+def divergence_of_histories(recorded: Iterable[object], repeated: Iterable[object]) -> Divergence | None:
+    """Return the first difference between the events of two runs."""
+    for line, (old, new) in enumerate(zip_longest(recorded, repeated), 1):
+        if old != new:
+            return Divergence(f"the second run had another event at line {line} of history.jsonl", OUTSIDE_INPUT)
+    return None

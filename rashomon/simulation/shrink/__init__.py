@@ -5,7 +5,6 @@ The modules:
     shrink            the overall search, which shrinks the run itself and then similar small runs
     plans             shrinks the failover plan of a program, and generates similar runs with other plans
     to_scenario       lists all operations, faults and messages of a run, so that each can be removed individually
-    attempts          tries one change, and keeps the smallest run so far
     passes            removes one thing after another, as long as the run still has the finding
     protocols         the passes and limits for a protocol class
     programs          the passes and limits for a Maelstrom program; `executables` has what programs and servers share

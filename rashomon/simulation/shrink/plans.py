@@ -20,8 +20,8 @@ from rashomon.simulation.explore.simulate_and_check import RunFinding, same_find
 from rashomon.simulation.generate.failover_plans import with_failover_plan
 from rashomon.simulation.generate.programs import learn_from_trial
 from rashomon.simulation.generate.settings import MIN_REPLICAS
-from rashomon.simulation.shrink.attempts import BudgetUsedUp
 from rashomon.simulation.shrink.budget import ShrinkBudget
+from rashomon.simulation.shrink.passes import BudgetUsedUp
 from rashomon.simulation.shrink.size import MAX_PROGRAM_STEPS
 from rashomon.simulation.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.simulation.updated import updated

@@ -289,9 +289,7 @@ class _ShrinkSearch:
 
     def _is_done(self, best: Shrinker | None) -> bool:
         """Return whether the budget is used up, or the smallest run is small enough."""
-        if best is None or self.budget.is_used_up():
-            return self.budget.is_used_up()
-        return best.is_small_enough(best.size)
+        return self.budget.is_used_up() or (best is not None and best.is_small_enough(best.size))
 
     def _shrink_if_smaller(self, best: Shrinker | None, other: Shrinker | None) -> Shrinker | None:
         """Shrink `other` unless it is None, and return whichever of the two shrinkers has the smaller run."""

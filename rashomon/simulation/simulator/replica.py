@@ -320,7 +320,7 @@ class SimulatedReplica:
         if self._synced_while_paused:
             self._synced_while_paused = False
             self._finish_sync()
-        elif not self._syncing:
+        else:
             self._take_turn()
 
     def wipe(self, is_newcomer: bool = False) -> None:
@@ -379,8 +379,7 @@ class SimulatedReplica:
         if self.protocol is None or len(self._mailbox) >= MAILBOX_LIMIT:
             return
         self._mailbox.append((sender, text, sent_at))
-        if not (self._syncing or self.paused):
-            self._take_turn()
+        self._take_turn()
 
     def receive_request(self, client: str, sequence: int, token: int, on_outcome: OnOutcome, text: bytes) -> None:
         """Queue a request from a client. `token` identifies this delivery of the request."""
@@ -400,8 +399,7 @@ class SimulatedReplica:
             self._send_output([], [(request, encode_outcome(Outcome.fail("the mailbox is full")))])
         else:
             self._mailbox.append((None, request, 0.0))
-            if not (self._syncing or self.paused):
-                self._take_turn()
+            self._take_turn()
 
     def receive_change(self, token: int, operation: Operation, on_outcome: OnOutcome) -> None:
         """Queue a membership change request. `token` identifies the request, and is negative."""
@@ -411,8 +409,7 @@ class SimulatedReplica:
         self.add_step("change", operation=operation)
         self._waiting_clients[token] = WaitingClient(ADMINISTRATOR, on_outcome)
         self._mailbox.append((None, Request(ADMINISTRATOR, -token, operation, token), 0.0))
-        if not (self._syncing or self.paused):
-            self._take_turn()
+        self._take_turn()
 
     def _try_read(self, query: Operation) -> None:
         """Test on an isolated copy whether the replica would still serve this read long after it was cut off. If so,
@@ -457,7 +454,7 @@ class SimulatedReplica:
             return
         if self.clock.now() < timer[0]:  # the clock was changed meanwhile
             self._schedule_timer(*timer)
-        elif not (self._syncing or self.paused):
+        else:
             self._take_turn()
 
     # ---- turns
@@ -465,7 +462,7 @@ class SimulatedReplica:
     def _take_turn(self) -> None:
         """Handle the expired timers and the queued messages. An exception in a handler crashes the replica."""
         protocol, mailbox = self.protocol, self._mailbox
-        if protocol is None:
+        if protocol is None or self._syncing or self.paused:
             return
         try:
             now = self.clock.now()
@@ -596,7 +593,7 @@ class SimulatedReplica:
             self.world.loop.call_later(0, self._take_turn_if_free, self.incarnation)
 
     def _take_turn_if_free(self, incarnation: int) -> None:
-        if incarnation == self.incarnation and not (self._syncing or self.paused):
+        if incarnation == self.incarnation:
             self._take_turn()
 
     def _send_output(

@@ -398,6 +398,8 @@ def write_result(directory: Path, result: SimulationResult) -> None:
     logs.mkdir(exist_ok=True)
     for replica, lines in result.logs.items():
         (logs / f"{replica}.log").write_text("".join(f"{line}\n" for line in lines), "utf-8")
+    if result.trace is not None:
+        write_trace(directory, result.trace)
 
 
 def write_trace(directory: Path, steps: Iterable[Step]) -> None:

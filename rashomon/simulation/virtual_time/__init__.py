@@ -20,8 +20,7 @@ clock to the next event. docs/concepts/simulation.md describes the behavior; thi
 | overlay     | keeps what servers write outside the run's directory away from the real files |
 | go_runtime  | lengthens the waits after which Go's runtime would wake in vain, for speed |
 | startup     | starts a program under the tracer, and prepares each new address space |
-| program     | the state of one program: its processes, their IDs and its random bytes |
-| streams     | the pipes of standard input, output and error |
+| program     | the state of one program: its processes, their IDs and its random bytes, and its standard pipes |
 | scheduler   | which threads are ready or parked, and which timers are armed |
 | tasks       | the records of threads and processes |
 | descriptors | the tracer's copies of a program's file descriptors |

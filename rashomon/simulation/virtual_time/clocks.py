@@ -23,6 +23,7 @@ NEVER = 1 << 62
 # Clock IDs; see clock_gettime(2). Negative IDs name the CPU-time clock of a particular process or thread.
 WALL_CLOCK_IDS = frozenset({0, 5, 8, 11})  # CLOCK_REALTIME, _REALTIME_COARSE, _REALTIME_ALARM, _TAI
 MONOTONIC_CLOCK_IDS = frozenset({1, 4, 6, 7, 9})  # CLOCK_MONOTONIC, _RAW, _COARSE, CLOCK_BOOTTIME, _BOOTTIME_ALARM
+TIME_CLOCK_IDS = WALL_CLOCK_IDS | MONOTONIC_CLOCK_IDS  # the clocks that do not measure CPU time
 _CPU_CLOCK_IDS = frozenset({2, 3})  # CLOCK_PROCESS_CPUTIME_ID, CLOCK_THREAD_CPUTIME_ID
 
 _CPU_READING_NS = 50_000

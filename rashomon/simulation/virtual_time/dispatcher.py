@@ -100,7 +100,7 @@ class ThreadDispatcher:
         self._slice_end_ns = end_ns + _SLICE_NS
         self._preemption_ns = min(2 * self._preemption_ns, _LONGEST_PREEMPTION_NS)
         self._stops_left = _STOPS_PER_SLICE
-        thread.wake_at_ns, thread.watched_files, thread.added_delay_ns = end_ns, None, 0
+        thread.sleep_until(end_ns)
         while self._program.clock.monotonic_ns < end_ns:
             yield
 

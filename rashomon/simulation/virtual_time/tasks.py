@@ -126,3 +126,9 @@ class TracedThread:
     polls_since_real_wait: int = 0
     total_poll_delay_ns: int = 0
     added_delay_ns: int = 0
+
+    def sleep_until(self, wake_at_ns: int) -> None:
+        """Prepare to park the thread until this time. No file and no input wakes it earlier."""
+        self.wake_at_ns = wake_at_ns
+        self.watched_files = None
+        self.added_delay_ns = 0

@@ -193,7 +193,7 @@ class GroupState(Machine):
         begun = {"client": client, "sequence": sequence, "steps": steps, "parts": parts, "decision": None}
         changes: list[Change] = [["begin", transaction, begun]]
         if own:
-            changes.append(["lock", transaction, self._locks(client, sequence, own)])
+            changes.append(["lock", transaction, self._locks(own)])
         return ["begun"], changes
 
     def _decide(self, transaction: str, commit: bool, outcome: Result) -> Response:
@@ -226,10 +226,10 @@ class GroupState(Machine):
             return ["no", ["fail", reason]], []
         if blocker := self.blocker(steps):
             return ["blocked", blocker], []
-        locks = self._locks(client, sequence, steps)
+        locks = self._locks(steps)
         return ["yes", locks["result"]], [["lock", transaction, locks]]
 
-    def _locks(self, client: str, sequence: int, steps: Sequence[Step]) -> Fields:
+    def _locks(self, steps: Sequence[Step]) -> Fields:
         keys, writes = _keys(steps)
         result, effect = self._execute(steps)
         return {"keys": sorted(keys), "writes": sorted(writes), "result": result, "effect": effect}

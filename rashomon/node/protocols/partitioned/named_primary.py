@@ -263,8 +263,8 @@ class NamedPrimary(Protocol):
 
     def on_request(self, request: Request) -> None:
         if not self.leading:
-            self.io.reply(request, Outcome.fail("not the primary", leader=self.view["primary"]))
-        elif self.machine.is_query(request.operation):
+            self._reply_failure(request, "not the primary", leader=self.view["primary"])
+        elif self._is_query(request):
             self.reads.append(request)
             self._serve_reads()
         else:

@@ -373,7 +373,7 @@ class Partitioned(GroupHost):
     # ---- requests and messages
 
     def on_request(self, request: Request) -> None:
-        self.requests.add(request, self.machine.is_query(request.operation))
+        self.requests.add(request, self._is_query(request))
         self._settle()
 
     def _handle(self, sender: str, message: Message) -> None:

@@ -5,9 +5,8 @@ simulator's network carries these messages, so faults, triggers and traces work 
 
 Each module imports only modules that are listed below it.
 
-    run           `ProgramSimulation`: sets the nodes up, runs the phases, and records the counts of messages
+    run           `ProgramSimulation`: creates the nodes that faults act on, runs the phases, and counts the messages
     planned_run   executes a failover plan, whose requests and faults follow the elections
-    cluster       creates the nodes; faults kill, pause and measure them through it
     clients       turns operations into requests, and matches the responses
     router        sends each message over the link to its destination: a node, a service or a client
     node          hosts one program: its incarnations, its input and output, and its limits

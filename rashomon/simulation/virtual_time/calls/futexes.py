@@ -89,7 +89,7 @@ def _futex(call: SystemCall) -> HandlerResult:
 
 
 def _after_ready_threads(call: SystemCall, result: int) -> WaitingResult:
-    call.thread.wake_at_ns, call.thread.watched_files, call.thread.added_delay_ns = 0, None, 0
+    call.thread.sleep_until(0)
     yield
     return result
 

@@ -9,7 +9,12 @@ from rashomon.harness.linux.x86_64 import Syscall
 from rashomon.simulation.node_processes.process import VirtualTimeUnavailable
 from rashomon.simulation.virtual_time.calls.call import HandlerTable, SystemCall, WaitingResult
 from rashomon.simulation.virtual_time.calls.waiting import WaitEnd, wait_until
-from rashomon.simulation.virtual_time.clocks import MONOTONIC_CLOCK_IDS, WALL_CLOCK_IDS, ClockDeadline, is_cpu_clock
+from rashomon.simulation.virtual_time.clocks import (
+    TIME_CLOCK_IDS,
+    WALL_CLOCK_IDS,
+    ClockDeadline,
+    is_cpu_clock,
+)
 from rashomon.simulation.virtual_time.go_runtime import nap_delay_ns
 
 TIMER_ABSTIME = 1
@@ -29,7 +34,7 @@ def _clock_nanosleep(call: SystemCall) -> WaitingResult:
     clock_id, flags, time_address, remainder_address, _, _ = call.arguments
     if is_cpu_clock(int32(clock_id)):
         raise VirtualTimeUnavailable("the program sleeps on a clock that measures CPU time")
-    if int32(clock_id) not in WALL_CLOCK_IDS | MONOTONIC_CLOCK_IDS:
+    if int32(clock_id) not in TIME_CLOCK_IDS:
         return -errno.EINVAL
     time_ns = call.read_time(time_address)
     if not flags & TIMER_ABSTIME:
@@ -61,7 +66,7 @@ def _clock_gettime(call: SystemCall) -> int:
     clock_id, clock = call.int_argument(0), call.program.clock
     if is_cpu_clock(clock_id):
         call.write_time(call.arguments[1], clock.read_cpu_time())
-    elif clock_id in WALL_CLOCK_IDS | MONOTONIC_CLOCK_IDS:
+    elif clock_id in TIME_CLOCK_IDS:
         call.write_time(call.arguments[1], clock.read(wall_clock=clock_id in WALL_CLOCK_IDS))
     else:
         return -errno.EINVAL

@@ -18,7 +18,12 @@ from rashomon.simulation.virtual_time.calls.call import CallFailed, HandlerTable
 from rashomon.simulation.virtual_time.calls.signals import SI_KERNEL, SI_TIMER, post_signal, timers_with_pending_signal
 from rashomon.simulation.virtual_time.calls.sleeping import TIMER_ABSTIME
 from rashomon.simulation.virtual_time.calls.timer_files import reset_counter, timer_file_of
-from rashomon.simulation.virtual_time.clocks import MONOTONIC_CLOCK_IDS, WALL_CLOCK_IDS, ClockDeadline, is_cpu_clock
+from rashomon.simulation.virtual_time.clocks import (
+    TIME_CLOCK_IDS,
+    WALL_CLOCK_IDS,
+    ClockDeadline,
+    is_cpu_clock,
+)
 from rashomon.simulation.virtual_time.program import TimerFile
 from rashomon.simulation.virtual_time.tasks import ProgramTimer, TracedProcess, TracedThread
 
@@ -93,7 +98,7 @@ def _timer_create(call: SystemCall) -> int:
     default_event = (timer_id, linux.SIGALRM, _SIGEV_SIGNAL, 0)
     value, number, method, tid = call.memory.unpack(_SIGEVENT, event_address) if event_address else default_event
     target: TracedProcess | TracedThread | None = program.threads.get(tid) if method == _SIGEV_THREAD_ID else process
-    has_clock = is_cpu_clock(clock_id) or clock_id in WALL_CLOCK_IDS | MONOTONIC_CLOCK_IDS
+    has_clock = is_cpu_clock(clock_id) or clock_id in TIME_CLOCK_IDS
     if target is None or not has_clock or (method != _SIGEV_NONE and not 1 <= number <= linux.LAST_SIGNAL):
         return -errno.EINVAL
     if is_cpu_clock(clock_id) and number != _SIGPROF:
@@ -133,7 +138,7 @@ def _timer_delete(call: SystemCall) -> int:
 
 def _timerfd_create(call: SystemCall) -> int:
     clock_id, flags = call.int_argument(0), call.arguments[1]
-    if clock_id not in WALL_CLOCK_IDS | MONOTONIC_CLOCK_IDS:
+    if clock_id not in TIME_CLOCK_IDS:
         return -errno.EINVAL
     number = call.execute(0, flags, number=Syscall.EVENTFD2)  # TFD_NONBLOCK and TFD_CLOEXEC equal the flags of eventfd
     if number >= 0:

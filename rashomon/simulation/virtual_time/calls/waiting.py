@@ -78,7 +78,7 @@ def sleep_uninterrupted(call: SystemCall, duration_ns: int) -> Generator[None, N
     thread, clock = call.thread, call.program.clock
     end_ns = clock.monotonic_ns + duration_ns
     while clock.monotonic_ns < end_ns:
-        thread.wake_at_ns, thread.watched_files, thread.added_delay_ns = end_ns, None, 0
+        thread.sleep_until(end_ns)
         yield
 
 

@@ -79,11 +79,13 @@ _WITHOUT_EFFECT = """SETGID SETREGID SETRESGID SETGROUPS GETGROUPS CHOWN LCHOWN 
 
 HANDLERS: HandlerTable = {
     Syscall.UNAME: _uname,
-    **dict.fromkeys((Syscall.GETUID, Syscall.GETEUID, Syscall.GETGID, Syscall.GETEGID), lambda call: call.host.user_id),
+    **dict.fromkeys(
+        (Syscall.GETUID, Syscall.GETEUID, Syscall.GETGID, Syscall.GETEGID, Syscall.SETFSUID, Syscall.SETFSGID),
+        lambda call: call.host.user_id,
+    ),
     **dict.fromkeys((Syscall.GETRESUID, Syscall.GETRESGID), _get_ids),
     **dict.fromkeys((Syscall.SETUID, Syscall.SETREUID, Syscall.SETRESUID), _set_user),
     **dict.fromkeys((Syscall.PRLIMIT64, Syscall.GETRLIMIT, Syscall.SETRLIMIT), _limits),
-    **dict.fromkeys((Syscall.SETFSUID, Syscall.SETFSGID), lambda call: call.host.user_id),
     Syscall.CAPGET: _get_capabilities,
     Syscall.GETPRIORITY: lambda _: _NORMAL_PRIORITY,
     **dict.fromkeys((Syscall[name] for name in _WITHOUT_EFFECT.split()), lambda _: 0),
