@@ -78,7 +78,9 @@ class ActionLog:
         if self._ended:
             return
         if self._size + len(value) > LIMIT_BYTES:
-            self._ended, kind, value = True, "end", b"true"
+            self._ended = True
+            kind = "end"
+            value = b"true"
         self._write(b'{"time":%d,"%b":%b}\n' % (time.monotonic_ns(), kind.encode(), value))
 
     def _write(self, line: bytes) -> None:

@@ -136,7 +136,8 @@ def public_app(replica: Replica) -> Flask:
 
     @app.post("/op")
     def op() -> Response:
-        echoed_id, status = b"", 200
+        echoed_id = b""
+        status = 200
         try:
             body = _body_object()
             if "id" in body:
@@ -144,7 +145,8 @@ def public_app(replica: Replica) -> Flask:
             outcome = _perform(replica, body)
         except RequestRejected as rejection:
             # The protocol has never seen the request, so it certainly has no effect.
-            status, outcome = rejection.status, encode({"type": "fail", "error": str(rejection), "leader": None})
+            status = rejection.status
+            outcome = encode({"type": "fail", "error": str(rejection), "leader": None})
         return _json(status, b"{" + echoed_id + outcome[1:])
 
     @app.post("/messages")

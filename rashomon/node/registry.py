@@ -36,7 +36,8 @@ def find_code(name: str) -> tuple[Path, str] | None:
     Returns the module's file and a SHA-256 hash of all files that the import would execute, including the enclosing
     packages. Returns None if the module does not exist or is not a file.
     """
-    digest, file = hashlib.sha256(), None
+    digest = hashlib.sha256()
+    file = None
     directories: list[str] = []
     for depth, part in enumerate(name.partition(":")[0].split(".")):
         try:

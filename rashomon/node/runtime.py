@@ -150,7 +150,8 @@ class _RuntimeIo(Io):
             raise ValueError(f"{self.id} has no peer {peer!r} to send to")
         if not isinstance(message, dict):  # the peer would reject it, together with all other messages of its batch
             raise TypeError("a message must be a dict")
-        runtime, text = self._runtime, encode(message)
+        runtime = self._runtime
+        text = encode(message)
         runtime.outgoing.append((peer, text))
         if (
             runtime.action_log is not None
@@ -441,7 +442,8 @@ class Runtime:
             self.has_logged = False
             status = checked_status(self.protocol, _raise_protocol_error)
             if (role := (status["role"], status["leader"], status["term"])) != self._role:
-                self._role, self._role_since = role, time.monotonic()
+                self._role = role
+                self._role_since = time.monotonic()
         if self.action_log is not None:
             self.action_log.flush()
         outgoing, self.outgoing = self.outgoing, []

@@ -52,7 +52,8 @@ def lose_unsynced(directory: Path) -> int:
     Raises `FileNotFoundError` if the process did not record its syncs.
     """
     names, sizes = _record_directories(directory)
-    synced, lost_bytes = _inode_by_name(names), 0
+    synced = _inode_by_name(names)
+    lost_bytes = 0
     for name, inode in _inode_by_name(directory).items():
         if synced.get(name) != inode:
             lost_bytes += (directory / name).stat().st_size
@@ -111,10 +112,12 @@ def _recording(sync: Callable[[Any], None], directory: Path) -> Callable[[Any], 
             head = readable.read(_HEAD_BYTES)
             end, checksum = checksum_by_inode.get(status.st_ino, (_HEAD_BYTES, 0))
             if end > status.st_size:
-                end, checksum = _HEAD_BYTES, 0
+                end = _HEAD_BYTES
+                checksum = 0
             readable.seek(end)
             while end < status.st_size and (part := readable.read(status.st_size - end)):
-                end, checksum = end + len(part), zlib.crc32(part, checksum)
+                end = end + len(part)
+                checksum = zlib.crc32(part, checksum)
             checksum_by_inode[status.st_ino] = end, checksum
         sync(file)
         record = os.open(sizes / str(status.st_ino), os.O_WRONLY | os.O_CREAT, 0o600)

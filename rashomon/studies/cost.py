@@ -225,7 +225,8 @@ def _operations(
             at_seconds=at_seconds * time_factor, process=0, replica=replica, f=f, key=key, value=value
         )
 
-    leader, is_read = _find_leader(spec), function == "read"
+    leader = _find_leader(spec)
+    is_read = function == "read"
     replica = variant.reads_from if is_read and variant.reads_from else leader
     return (
         operation(_WARM_UP_AT_SECONDS, leader, "write", "k0" if is_read else "k1", 5),

@@ -88,7 +88,8 @@ class RedisStore(CheckpointStore):
         elapsed_ms = (time.monotonic() - self._seen_at) * 1000
         content = dict(present)
         for key in present.keys() & self._seen.keys() & self._versions.current.keys():
-            now, before = present[key], self._seen[key]
+            now = present[key]
+            before = self._seen[key]
             drift_ms = abs(before.ttl_ms - elapsed_ms - now.ttl_ms)
             has_same_expiry = (
                 drift_ms < _EXPIRY_TOLERANCE_MS if now.ttl_ms and before.ttl_ms else now.ttl_ms == before.ttl_ms

@@ -125,10 +125,12 @@ class CachedInvariants(Invariants):
 
     def on_entry(self, f: str, value: dict[str, Any], result: Any, is_new: bool) -> None:
         if f == "evict" and is_new:
-            cache, term = value["cache"], self.terms[value["term"]]
+            cache = value["cache"]
+            term = self.terms[value["term"]]
             self._check_lease(cache)
             self.evictions[cache] += 1
-            term.sessions[cache], term.holds[cache] = [value["term"], self.evictions[cache] + 1, 0], {}
+            term.sessions[cache] = [value["term"], self.evictions[cache] + 1, 0]
+            term.holds[cache] = {}
         elif f == "commit" and is_new:
             for key, (version, written) in value["changes"].items():
                 if version <= self.versions.get(key, 0):

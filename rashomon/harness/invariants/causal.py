@@ -34,11 +34,13 @@ class CausalInvariants(Invariants):
         """Each update and the first replica that stored it, by writer and update number."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
-        self.vectors[replica], self.held[replica] = dict.fromkeys(self.replicas, 0), {}
+        self.vectors[replica] = dict.fromkeys(self.replicas, 0)
+        self.held[replica] = {}
         self._replay(replica, records)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
-        vector, held = self.vectors[replica], self.held[replica]
+        vector = self.vectors[replica]
+        held = self.held[replica]
         self.on_start(replica, records)
         for writer, number in vector.items():
             if (now := self.vectors[replica][writer]) < number:
@@ -60,7 +62,8 @@ class CausalInvariants(Invariants):
                 return
 
     def on_record(self, replica: str, record: Record) -> None:
-        vector, held = self.vectors[replica], self.held[replica]
+        vector = self.vectors[replica]
+        held = self.held[replica]
         if record["type"] == "state":
             for key, (version, effect) in record["copies"].items():
                 held[key] = max(
@@ -70,7 +73,8 @@ class CausalInvariants(Invariants):
                 vector[writer] = max(vector[writer], number)
             return
         writer, number, causes, key, version, effect = record["update"]
-        version, newest = as_ballot(version), held.get(key, (NO_BALLOT,))[0]
+        version = as_ballot(version)
+        newest = held.get(key, (NO_BALLOT,))[0]
         known, first = self.updates.setdefault((writer, number), (record["update"], replica))
         if known != record["update"]:
             sentence = f"{first} and {replica} stored different updates as update {number} of {writer}."

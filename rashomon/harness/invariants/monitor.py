@@ -164,7 +164,8 @@ class InvariantMonitor:
         if self.checker.void_reason is not None:
             return
         self._time_ns = time_ns
-        invariants, last = self.invariants, None
+        invariants = self.invariants
+        last = None
         self.clocks.acted_at = acted_at
         for kind, peer, content, details in actions:
             try:
@@ -387,7 +388,8 @@ class _MachineWatcher:
 
     def on_execute(self, operation: Operation, effect: Any) -> None:
         encoded = encode(operation)
-        known, encoded_effect = self._executions.operation_by_effect, encode(effect)
+        known = self._executions.operation_by_effect
+        encoded_effect = encode(effect)
         if known.setdefault(encoded_effect, encoded) != encoded:
             known[encoded_effect] = None
         self._pending_effects[id(effect)] = (effect, operation, encoded)
@@ -400,7 +402,8 @@ class _MachineWatcher:
             self._execution_counts[encoded] += 1
             self._executions.check(self._replica, operation, encoded, self._execution_counts[encoded])
             return
-        known, encoded_effect = self._executions.operation_by_effect, encode(effect)
+        known = self._executions.operation_by_effect
+        encoded_effect = encode(effect)
         if encoded_effect not in known:  # the effect may be a rollback, so the counts are no longer reliable
             self.forget()
         elif (remote_operation := known[encoded_effect]) is not None:

@@ -119,7 +119,8 @@ class MultiPaxosInvariants(LogInvariants):
         return acceptor
 
     def on_record(self, replica: str, record: Record) -> None:
-        kind, acceptor = record["type"], self.acceptors[replica]
+        kind = record["type"]
+        acceptor = self.acceptors[replica]
         if kind == "chosen":
             self._check_chosen(replica, record["slot"], record["decree"])
         if kind not in ("promise", "accepted"):
@@ -138,7 +139,9 @@ class MultiPaxosInvariants(LogInvariants):
             self._accept(replica, record)
 
     def _accept(self, replica: str, record: Record) -> None:
-        ballot, slot, decree = as_ballot(record["ballot"]), record["slot"], record["decree"]
+        ballot = as_ballot(record["ballot"])
+        slot = record["slot"]
+        decree = record["decree"]
         self.acceptors[replica].accepted[slot] = (ballot, decree)
         ballots = self.votes[slot]
         vote = ballots.get(ballot)
@@ -199,7 +202,8 @@ class MultiPaxosInvariants(LogInvariants):
             self.check_snapshot(replica, snapshot["applied"], snapshot["machine"], snapshot["clients"])
 
     def _on_promise(self, replica: str, message: Message) -> None:
-        ballot, acceptor = as_ballot(message["ballot"]), self.acceptors[replica]
+        ballot = as_ballot(message["ballot"])
+        acceptor = self.acceptors[replica]
         if acceptor.promised < ballot:
             self.violated(
                 ON_DISK,

@@ -62,7 +62,8 @@ class NamedPrimaryInvariants(LogInvariants):
         self._decide(record["view"])
 
     def _read(self, replica: str, record: Record) -> None:
-        log, view = self.logs[replica], record["view"]
+        log = self.logs[replica]
+        view = record["view"]
         if record["type"] == "entry":
             log.commands[record["index"]] = record["command"]
             if "joining" in record:

@@ -39,7 +39,8 @@ class PaxosInvariants(Invariants):
             if record["type"] in ("promise", "accepted"):
                 kept[record["key"]] = max(kept[record["key"]], as_ballot(record["n"]))
         for key, promised in self.promised.items():
-            before, after = promised.get(replica, NO_BALLOT), kept[key]
+            before = promised.get(replica, NO_BALLOT)
+            after = kept[key]
             if key not in self.chosen and after < before:
                 self.violated(
                     NEVER_BACK,
@@ -54,7 +55,8 @@ class PaxosInvariants(Invariants):
         if kind == "decided":
             self._check_chosen(replica, record["key"], record["v"])
         elif kind in ("promise", "accepted"):
-            key, number = record["key"], as_ballot(record["n"])
+            key = record["key"]
+            number = as_ballot(record["n"])
             if number < (promised := self.promised.get(key, {}).get(replica, NO_BALLOT)):
                 self.violated(
                     NEVER_BACK,
@@ -66,7 +68,8 @@ class PaxosInvariants(Invariants):
 
     def _store(self, replica: str, record: Record) -> None:
         """Record a promise or an accepted value that the replica has on disk."""
-        key, number = record["key"], as_ballot(record["n"])
+        key = record["key"]
+        number = as_ballot(record["n"])
         promised = self.promised.setdefault(key, {})
         promised[replica] = max(number, promised.get(replica, NO_BALLOT))
         if record["type"] == "promise":
@@ -115,7 +118,8 @@ class PaxosInvariants(Invariants):
             )
 
     def _check_proposal(self, replica: str, key: str, number: Ballot, value: Any) -> None:
-        votes, promised = self.votes.get(key, {}), self.promised.get(key, {})
+        votes = self.votes.get(key, {})
+        promised = self.promised.get(key, {})
         promisers = [voter for voter, promise in promised.items() if promise >= number]
         if len(promisers) < self.majority:
             self.violated(

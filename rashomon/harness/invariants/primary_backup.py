@@ -33,11 +33,13 @@ class PrimaryBackupInvariants(Invariants):
         """The sequence number of each client's last request on each replica's disk, by replica and client."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
-        self.clients[replica], self.positions[replica] = {}, ("", 0, 0)
+        self.clients[replica] = {}
+        self.positions[replica] = ("", 0, 0)
         self._replay(replica, records)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
-        before, known = self.positions[replica], self.clients[replica]
+        before = self.positions[replica]
+        known = self.clients[replica]
         self.on_start(replica, records)
         if self.positions[replica] == before:  # otherwise the replica has installed a state transfer from a peer
             lost = next((client for client in known if self.clients[replica].get(client, -1) < known[client]), None)

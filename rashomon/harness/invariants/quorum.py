@@ -88,7 +88,8 @@ class QuorumInvariants(Invariants):
         self._floors[request.token] = self.finished.get(request.operation["key"], NO_BALLOT)
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
-        floor, key = self._floors.pop(request.token, NO_BALLOT), request.operation["key"]
+        floor = self._floors.pop(request.token, NO_BALLOT)
+        key = request.operation["key"]
         if outcome.type != "ok" or not self.overlap:
             return
         is_read = self.machine.is_query(request.operation)

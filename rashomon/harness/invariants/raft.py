@@ -211,7 +211,8 @@ class RaftInvariants(LogInvariants):
 
     def _commit(self, replica: str, journal: JournalState, term: int, index: int) -> None:
         """Record that the replica has the log of `term` up to `index`, and commit the entries that a majority now has."""
-        held, owner = self.held.setdefault(term, {}), journal.owner
+        held = self.held.setdefault(term, {})
+        owner = journal.owner
         if index <= held.get(owner, 0):
             return
         held[owner] = index
@@ -263,7 +264,8 @@ class RaftInvariants(LogInvariants):
 
     def _check_change(self, leader: str, journal: JournalState, index: int, entry: Entry) -> None:
         """Check a membership change at the time when the leader appends it to its log."""
-        term, earlier = entry[0], [position for position in journal.log.members if position < index]
+        term = entry[0]
+        earlier = [position for position in journal.log.members if position < index]
         last = journal.log.members[max(earlier)] if earlier else dict.fromkeys(self.first_members, 0)
         members = entry[1]["members"]
         started = f"{leader} started a membership change"
@@ -300,7 +302,8 @@ class RaftInvariants(LogInvariants):
 
     def _check_candidate(self, replica: str, journal: JournalState, term: int) -> None:
         """Check that a removed replica starts an election only with pre-votes from a majority of the members it knows."""
-        owner, known = journal.owner, self._members_of(journal)
+        owner = journal.owner
+        known = self._members_of(journal)
         members = self._committed_members_at(len(self.committed)) or dict.fromkeys(self.first_members, 0)
         if members.get(replica) == journal.disk:
             return
@@ -316,7 +319,8 @@ class RaftInvariants(LogInvariants):
     # ---- messages
 
     def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
-        journal, term = self.journals[replica], message["term"]
+        journal = self.journals[replica]
+        term = message["term"]
         match kind:
             case "append":
                 if message["commit"] >= len(self.committed):

@@ -115,7 +115,8 @@ class LogInvariants(Invariants):
         restored = self.machine()
         restored.restore(snapshot)
         for operation in self._last_operations:
-            expected, actual = self._snapshot_state.execute(operation), restored.execute(operation)
+            expected = self._snapshot_state.execute(operation)
+            actual = restored.execute(operation)
             if copy(expected) != copy(actual):
                 self.violated(
                     SNAPSHOT,

@@ -34,7 +34,8 @@ class TwoPhaseCommitInvariants(LogInvariants):
         """The transaction that each replica has prepared without having its decision on disk, or None."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
-        self.stored[replica], self.in_doubt[replica] = 0, None
+        self.stored[replica] = 0
+        self.in_doubt[replica] = None
         self._replay(replica, records)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:

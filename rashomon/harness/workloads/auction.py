@@ -56,7 +56,8 @@ class Auction(KeyedWorkload):
     def plan(self, process: int, number: int) -> Operation:
         rng = self.rng(process, number)
         f = choose_by_weight(rng, _WEIGHTS)
-        person, auction = self.text(f"p{process}", process), f"a{rng.randrange(self.options.auctions)}"
+        person = self.text(f"p{process}", process)
+        auction = f"a{rng.randrange(self.options.auctions)}"
         key = self.key(process, number)
         min_bid = 1 if self.odd_kind("large bids", key) is None else LARGE
         values: dict[str, Any] = {

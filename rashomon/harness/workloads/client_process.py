@@ -121,7 +121,8 @@ def send_with_retries(
     first attempt. After an unknown outcome, the attempts go to the replicas in `resend_to` in turn, if there are any.
     """
     unknown: Outcome | None = None
-    replica, was_resent = selector.replica, False
+    replica = selector.replica
+    was_resent = False
     for attempt in range(1, attempts + 1):
         was_resent = unknown is not None
         if unknown is not None and replica in resend_to:
@@ -265,7 +266,8 @@ class ClientProcess(ABC):
         return any_replica
 
     def next_operation(self) -> Operation:
-        context, workload = self.context, self.context.workload
+        context = self.context
+        workload = self.context.workload
         self._lag = max(self._lag, context.furthest_number - self._number)
         context.furthest_number = self._number + self._lag
         planned = workload.plan_in_step(self.process, self._number, self._lag)
@@ -277,7 +279,8 @@ class ClientProcess(ABC):
         self, operation: Operation, selector: ReplicaSelector | None = None, before_retry: BeforeRetry = back_off
     ) -> Task[Outcome | None]:
         """Send an operation, record it in the history, and return its outcome. Returns None if the history is closed."""
-        context, selector = self.context, selector or self.selector
+        context = self.context
+        selector = selector or self.selector
         selector.delays_retries = context.delays_retries
         selector.follow_leader()
         event = {"process": self.process, **context.workload.as_recorded(operation), **self._marks}
@@ -308,7 +311,8 @@ class ClientProcess(ABC):
             resend_to,
             before_retry,
         )
-        outcome, fields = result.outcome, _further_fields(result.outcome)
+        outcome = result.outcome
+        fields = _further_fields(result.outcome)
         if context.doubts_empty_deletes and operation["f"] == DELETE and not fields:
             outcome, fields = _doubt_empty_delete(outcome)
         if outcome.result is not None:
@@ -389,9 +393,12 @@ class WorkloadClient(ClientProcess):
 
     def run(self) -> Task[None]:
         now = self.context.now
-        client, turn, began = client_of(self.process, self.context.spec.concurrency), -1, now()
+        client = client_of(self.process, self.context.spec.concurrency)
+        turn = -1
+        began = now()
         self.selector.is_sticky = lambda: self._pace.burst(client, now() - began) is not None
-        home, roles = self.selector.replica, self.context.activity.roles
+        home = self.selector.replica
+        roles = self.context.activity.roles
         while True:
             next_turn = self._pace.next_turn(client, turn, now() - began)
             turn = next_turn.number

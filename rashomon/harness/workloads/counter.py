@@ -48,7 +48,8 @@ class Counter(KeyedWorkload):
     def plan(self, process: int, number: int) -> Operation:
         rng = self.rng(process, number)
         f = self.choose_function(rng, "add", "read")
-        key, amount = self.key(process, number), None
+        key = self.key(process, number)
+        amount = None
         if f == "add":
             amount = 0 if self.odd_kind("zero", process, number) else rng.randint(1, self.options.largest)
             amount *= self._unit(key)

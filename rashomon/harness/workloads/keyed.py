@@ -199,7 +199,8 @@ class KeyedWorkload(Workload):
 
     def members(self, group: int) -> range:
         """Return the clients of a group. Their numbers are consecutive, so that they start at different replicas."""
-        clients, groups = self.clients, self.group_count
+        clients = self.clients
+        groups = self.group_count
         return range(-(-group * clients // groups), -(-(group + 1) * clients // groups))
 
     @functools.cached_property

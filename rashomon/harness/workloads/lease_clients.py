@@ -97,7 +97,8 @@ class LeaseClient(ClientProcess):
 
     def run(self) -> Task[None]:
         now = self.context.now
-        turn, began = -1, now()
+        turn = -1
+        began = now()
         while True:
             turn, seconds = self._pace.next_turn(self._client, turn, now() - began)
             if (yield Wait(max(0.0, seconds - (now() - began), self.selector.delay_seconds()))):
@@ -123,7 +124,8 @@ class LeaseClient(ClientProcess):
             )  # an acquire with an unknown outcome may hold the lock too
 
     def _hold(self, acquire: Operation, token: Any, holder: LockHolder) -> Task[None]:
-        locks, now = self._locks, self.context.now
+        locks = self._locks
+        now = self.context.now
         locks.resource.write(self.process, acquire, token, holder.lease_ends_at)
         locks.register(self._group, holder)
         until = min(holder.lease_ends_at, now() + locks.workload.hold_seconds(self.process, self._number))
@@ -138,7 +140,8 @@ class LeaseClient(ClientProcess):
 
     def _pause_and_write(self, acquire: Operation, token: Any, holder: LockHolder) -> Task[None]:
         resource = self._locks.resource
-        writes_before, holder.paused_at = resource.accepted_by_key[holder.key], self.context.now()
+        writes_before = resource.accepted_by_key[holder.key]
+        holder.paused_at = self.context.now()
         is_stopped = False
         while holder.must_pause and not is_stopped:
             is_stopped = yield Wait(_POLL_SECONDS)

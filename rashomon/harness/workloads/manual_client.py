@@ -138,7 +138,8 @@ class ManualClient(_SingleClient):
                     call.result.set_exception(RunFailed("the client's thread crashed: see harness.log"))
 
     def _send(self, call: ManualCall) -> Task[Result]:
-        context, self._attempted = self.context, []
+        context = self.context
+        self._attempted = []
         selector = self.selector if self.home is None else HomeSelector(self._replicas, self.home, context.seed)
         deadline = context.now() + call.retry_seconds
 

@@ -72,7 +72,8 @@ class OutcomeCounts:
         with self._lock:
             if not self._errors:
                 return None
-            (error, count), total = self._errors.most_common(1)[0], self._errors.total()
+            (error, count) = self._errors.most_common(1)[0]
+            total = self._errors.total()
         return f"{'each' if count == total else count} of {total} operations ended with: {error}"
 
     def counts(self) -> dict[str, int]:

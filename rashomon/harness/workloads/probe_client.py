@@ -38,8 +38,10 @@ class ProbeClient(ClientProcess):
         timeout_seconds: float,
         required: Collection[OperationKind] = (),
     ) -> None:
-        first, number = first_new_process(context, clients), context.furthest_number + _LEAP
-        workload, processes = context.workload, range(first, first + context.spec.concurrency)
+        first = first_new_process(context, clients)
+        number = context.furthest_number + _LEAP
+        workload = context.workload
+        processes = range(first, first + context.spec.concurrency)
 
         def makes_changes(process: int) -> bool:
             return not all(workload.is_read(workload.plan(process, number + ahead)) for ahead in range(50))
@@ -64,7 +66,8 @@ class ProbeClient(ClientProcess):
             yield from self._make_round_trip()
 
     def _test_each_kind(self) -> Task[None]:
-        sent, changes = 0, {kind for kind in self._untested if not kind.is_read}
+        sent = 0
+        changes = {kind for kind in self._untested if not kind.is_read}
         next_for_changes = None
         while self._untested and (self.errors or self._needs_effect or sent < _ENOUGH_OPERATIONS):
             pause_seconds = max(self.selector.delay_seconds(), _PAUSE_SECONDS * (sent >= _ENOUGH_OPERATIONS))

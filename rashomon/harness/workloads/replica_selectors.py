@@ -161,6 +161,7 @@ class LeaderSelector(ReplicaSelector):
         """Switch to the next leader in replica order. Keep the current replica if there is no other leader."""
         if self.is_sticky():
             return
-        leaders, after = self._leaders(), self._index + 1
+        leaders = self._leaders()
+        after = self._index + 1
         others = (*self._replicas[after:], *self._replicas[: self._index])
         self.select(next((replica for replica in others if replica in leaders), self.replica))

@@ -217,7 +217,8 @@ class TransactionWorkload(Workload):
         if len(earlier) > count:
             suspects = set(keys_with_unseen_appends(history()))
             chosen = [key for key in earlier if key in suspects][:count]
-            others, left = [key for key in earlier if key not in suspects], count - len(chosen)
+            others = [key for key in earlier if key not in suspects]
+            left = count - len(chosen)
             earlier = chosen + [others[number * len(others) // left] for number in range(left)]
         return self._read_on_each_replica(earlier, replicas)
 
@@ -291,7 +292,8 @@ class TransactionWorkload(Workload):
 @lru_cache(maxsize=64)  # sampling takes longer than checking a short run
 def _count_writes(workload_class: type[TransactionWorkload], options: str, transactions: int) -> Counter[int]:
     """Generate sample transactions with the given options (as JSON), and count the writes to each key slot."""
-    rng, workload = Random(0), workload_class(workload_class.Options.model_validate_json(options), 1, 0)
+    rng = Random(0)
+    workload = workload_class(workload_class.Options.model_validate_json(options), 1, 0)
     writes: Counter[int] = Counter()
     for _ in range(transactions):
         steps = workload.steps(rng, rng.random() < workload.options.read_only)

@@ -72,7 +72,8 @@ class FirstValueWins(Protocol):
 
     def status(self) -> Status:
         # Replicas do not learn the chosen value. They ask the acceptors for every request.
-        accepted, digest = len(self.accepted), self.machine.digest()
+        accepted = len(self.accepted)
+        digest = self.machine.digest()
         return {
             "role": "replica",
             "leader": None,

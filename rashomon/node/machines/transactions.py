@@ -53,7 +53,8 @@ class Transactions(StateByKey):
     def execute(self, operation: Operation) -> Executed:
         written: dict[str, Any] = {}
         """The values that this transaction has written so far. Other transactions cannot see them yet."""
-        results, effect = [], []
+        results = []
+        effect = []
         for f, key, value in operation["value"]:
             current = written[key] if key in written else self._values.get(key)
             if f == READ:

@@ -253,7 +253,8 @@ class Causal(RecordCountingProtocol):
             self.io.reply(request, Outcome.ok(executed.result))
 
     def _write(self, request: Request, effect: Any) -> None:
-        me, key = self.io.id, request.operation["key"]
+        me = self.io.id
+        key = request.operation["key"]
         update = Update(me, self.vector[me] + 1, self._dependencies(), key, self._new_version(key), effect)
         self._append({"type": "update", "update": update, "request": [request.client, request.sequence]})
         self.clients[request.client] = request.sequence
@@ -334,7 +335,8 @@ class Causal(RecordCountingProtocol):
         The peer gets the whole state instead if it lacks too many updates, or if this replica has already discarded
         some of them.
         """
-        kept, last = self.kept[writer], self.vector[writer]
+        kept = self.kept[writer]
+        last = self.vector[writer]
         too_many = last - first >= WAITING_LIMIT // len(self.io.replicas)
         if too_many or any(number not in kept for number in range(first, last + 1)):
             self.io.send(peer, self._state())
@@ -345,7 +347,8 @@ class Causal(RecordCountingProtocol):
 
     def _on_heartbeat(self, sender: str, vector: Vector) -> None:
         """Retransmit updates if two consecutive heartbeats show that the sender lacks them."""
-        before, self.peer_vectors[sender] = self.peer_vectors.get(sender), vector
+        before = self.peer_vectors.get(sender)
+        self.peer_vectors[sender] = vector
         if vector[self.io.id] > self.vector[self.io.id]:
             return  # the sender has updates that this replica wrote but no longer has, so this replica lost its disk
         if before is None:

@@ -50,7 +50,9 @@ class Detector:
 
     def alive(self) -> list[str]:
         """Return the peers that are considered alive, sorted by replica number."""
-        heard_at, now, limit = self._heard_at, self.io.now(), self.failure_timeout_seconds
+        heard_at = self._heard_at
+        now = self.io.now()
+        limit = self.failure_timeout_seconds
         return [peer for peer in self.io.peers if peer in heard_at and now - heard_at[peer] <= limit]
 
     def tick(self) -> float:

@@ -204,7 +204,8 @@ class LeasedPrimary(Raft):
 
     def _follow(self, leader: str) -> None:
         super()._follow(leader)
-        self.granted_at, self.granted_to = self.io.now(), leader
+        self.granted_at = self.io.now()
+        self.granted_to = leader
         self.misses_primary = False
 
     def _grant_seconds(self) -> float:

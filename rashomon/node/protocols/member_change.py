@@ -33,7 +33,9 @@ class PendingMemberChange:
         self._requests.append(request)
         if self.replica:
             return False
-        self.f, self.replica, self.index = f, replica, 0
+        self.f = f
+        self.replica = replica
+        self.index = 0
         self._expires_at = self._io.now() + seconds
         return True
 

@@ -423,7 +423,8 @@ class MultiPaxos(ClientTableProtocol):
             self._reply_failure(request, problem)
         elif self.change.begin(request, self.options.answer_seconds):
             if f == "join" and replica not in self.members:
-                self.disk_question, self.newcomer_disk = self.io.random.getrandbits(32), None
+                self.disk_question = self.io.random.getrandbits(32)
+                self.newcomer_disk = None
                 self._request_disk_number()
             self._follow_members()
 
@@ -514,7 +515,8 @@ class MultiPaxos(ClientTableProtocol):
                 self._step_down("timed out waiting for promises or missing decrees")
             return
         # Wait for a second tick, because a lower-numbered replica may be eligible without having announced it yet.
-        steady, self.expected_last_tick = expected == self.expected_last_tick, expected
+        steady = expected == self.expected_last_tick
+        self.expected_last_tick = expected
         may_lead = expected == self.io.id and steady and not self.leading and self.io.now() >= self.may_lead_after
         if may_lead and not self._majority_is_led():
             self._start_election()
@@ -738,7 +740,8 @@ class MultiPaxos(ClientTableProtocol):
         The sender knows that these slots are chosen, so any decree accepted in them under the sender's ballot is the
         chosen decree. Other decrees are fetched.
         """
-        ballot, commit = _ballot(message["ballot"]), message["commit"]
+        ballot = _ballot(message["ballot"])
+        commit = message["commit"]
         for slot in range(self.applied + 1, commit + 1):
             if slot not in self.chosen:
                 if slot not in self.accepted or self.accepted[slot].ballot != ballot:
@@ -886,7 +889,8 @@ class MultiPaxos(ClientTableProtocol):
     def _on_heartbeat(self, sender: str, message: Message) -> None:
         if sender not in self.peer_states and self.io.id not in message["hears"]:
             self._heartbeat(sender)  # this replica or the sender has just started, so respond immediately
-        ballot, applied = _ballot(message["ballot"]), message["applied"]
+        ballot = _ballot(message["ballot"])
+        applied = message["applied"]
         self.peer_states[sender] = PeerState(
             ballot,
             message["leading"],

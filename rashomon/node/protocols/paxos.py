@@ -391,7 +391,8 @@ class Paxos(RecordCountingProtocol):
         self._append({"type": "accepted", "key": key, "n": n, "v": value})
 
     def _on_prepare(self, sender: str, message: Message) -> None:
-        key, n = message["key"], _number(message["n"])
+        key = message["key"]
+        n = _number(message["n"])
         agreement = self._agreement(key)
         if n < agreement.n_h:
             self.io.send(sender, {"type": "prepare-reject", "key": key, "n": n, "n_h": agreement.n_h})
@@ -402,7 +403,8 @@ class Paxos(RecordCountingProtocol):
         self.io.send(sender, response)
 
     def _on_accept(self, sender: str, message: Message) -> None:
-        key, n = message["key"], _number(message["n"])
+        key = message["key"]
+        n = _number(message["n"])
         agreement = self._agreement(key)
         if not self._may_accept(agreement, n):
             self.io.send(sender, {"type": "accept-reject", "key": key, "n": n, "n_h": agreement.n_h})

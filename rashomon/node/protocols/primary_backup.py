@@ -654,7 +654,9 @@ class PrimaryBackup(RecordCountingProtocol, ClientTableProtocol):
 
         Its acknowledgments are required immediately, because it can become the primary as soon as it has the state.
         """
-        now, life, progress = self.io.now(), self.peer_states[peer].life, self.progress.get(peer)
+        now = self.io.now()
+        life = self.peer_states[peer].life
+        progress = self.progress.get(peer)
         if peer not in self.view.members:
             self._begin_view((*self.view.members, peer), since=self.view.since)
             progress = None
@@ -815,7 +817,8 @@ class PrimaryBackup(RecordCountingProtocol, ClientTableProtocol):
         guaranteed to survive only with `replication: sync`, and only until the failure detector wrongly suspects a
         replica.
         """
-        last, is_primary = self.observed, self.role == "primary"
+        last = self.observed
+        is_primary = self.role == "primary"
         if self.active != last.active:
             last.active = self.active
             yield IsMember(self.active)

@@ -105,7 +105,8 @@ class MembersInLog:
 
         `disks` is the snapshot's configuration, or None if the initial configuration was still in effect.
         """
-        first, before = self._lists[0] if disks is None else MemberList(index, disks), self.disks
+        first = self._lists[0] if disks is None else MemberList(index, disks)
+        before = self.disks
         self._lists = [first, *(members for members in self._lists if keeps_later_entries and members.named_at > index)]
         return self.disks != before
 
@@ -254,7 +255,8 @@ class ChangesMembers(ClientTableProtocol):
         if problem is not None:
             self._reply_failure(request, problem, leader=self.leader)
             return
-        now, disks = self.io.now(), self.members.disks
+        now = self.io.now()
+        disks = self.members.disks
         self.change = MembershipChange(f, replica, [request], now, self.log.last_index, now)
         if f == "leave":
             self._write_members({member: disk for member, disk in disks.items() if member != replica})
@@ -338,7 +340,8 @@ class ChangesMembers(ClientTableProtocol):
         now = self.io.now()
         if now - change.round_since <= self.options.election_seconds:
             return True
-        change.round_end, change.round_since = self.log.last_index, now
+        change.round_end = self.log.last_index
+        change.round_since = now
         return False
 
     def _on_other_disk(self, peer: str, disk: int) -> None:
@@ -357,7 +360,8 @@ class ChangesMembers(ClientTableProtocol):
 
     def _check_change_progress(self) -> None:
         """Periodically time out a slow membership change, and stop replicating to removed replicas."""
-        change, now = self.change, self.io.now()
+        change = self.change
+        now = self.io.now()
         if change is not None and change.index is None:
             if self.progress[change.replica].heard_at < now - self._resign_after_seconds():
                 self._give_up_change(f"{change.replica} does not answer")

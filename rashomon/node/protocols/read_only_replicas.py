@@ -363,7 +363,8 @@ class ReadOnlyReplicas(RecordCountingProtocol, ClientTableProtocol):
 
     def _send_task(self, id: int) -> None:
         task = self.tasks[id]
-        request, task.sent_at = task.request, self.io.now()
+        request = task.request
+        task.sent_at = self.io.now()
         if self._is_query(request):
             self.io.send(task.target, {"type": "read", "id": id, "operation": request.operation})
             return

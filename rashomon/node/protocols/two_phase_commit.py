@@ -369,7 +369,8 @@ class TwoPhaseCommit(RecordCountingProtocol, ClientTableProtocol):
         assert self.round is not None and self.prepared is not None
         silent = ", ".join(peer for peer in self.io.peers if peer not in self.round.votes)
         self.io.log(f"aborts transaction {self.prepared.number}: no vote from {silent}")
-        also_aborted, (client, sequence, _) = list(self.queue), self.prepared.request
+        also_aborted = list(self.queue)
+        (client, sequence, _) = self.prepared.request
         self.queue.clear()
         self._decide(False, also_aborted)
         outcome = Outcome.fail(f"aborted: no vote of {silent}")

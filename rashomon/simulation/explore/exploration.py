@@ -210,7 +210,8 @@ class CaseResult:
             return str(error)
         if not is_call_timeout(error):
             return describe_error(error)
-        system, case_options = generate_run(self.spec, seed).system, self.spec.system.options
+        system = generate_run(self.spec, seed).system
+        case_options = self.spec.system.options
         randomized = [
             f"{option} {value}" for option, value in system.options.items() if case_options.get(option) != value
         ]

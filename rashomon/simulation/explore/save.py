@@ -44,7 +44,8 @@ def save_run(
     repeated = {FindingKind(finding.checker, finding.anomaly) for finding in outcome.findings}
     for finding in findings:
         finding.directory = str(directory)
-        finding.divergence, finding.recording = outcome.divergence, None
+        finding.divergence = outcome.divergence
+        finding.recording = None
         if finding.kind not in repeated:
             finding.problem = "saving the run was interrupted" if outcome.interrupted else NOT_REPRODUCED
 

@@ -70,7 +70,9 @@ def with_failover_plan(run: RunSpec, faults: FaultPool, allowed: ExploreSpec) ->
     has_free_clients = run.clients.concurrency > 1 and run.clients.replica is None and not run.clients.idle
     if not (leader_messages and aimable_outages(faults) and has_free_clients) or is_eventual:
         return None
-    rng, unit, simulation = run_rng(run.seed, "plan"), allowed.election_seconds, run.simulation
+    rng = run_rng(run.seed, "plan")
+    unit = allowed.election_seconds
+    simulation = run.simulation
     if allowed.network:
         delay_ms = max(simulation.delay_ms, round(1000 * unit * log_uniform(rng, *_LATENCIES), 1))
         jitter_ms = rng.choice((0.0, delay_ms / 2))

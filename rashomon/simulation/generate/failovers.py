@@ -52,7 +52,8 @@ def add_failovers(
     run: RunSpec, faults: FaultPool, allowed: ExploreSpec, context: RunContext, max_seconds: float
 ) -> RunSpec:
     """For some seeds, replace the faults and the pace of a run. `faults` lists all faults that the campaign allows."""
-    rng, unit = run_rng(run.seed, "failovers"), allowed.election_seconds
+    rng = run_rng(run.seed, "failovers")
+    unit = allowed.election_seconds
     usable = [fault for fault in faults if not fault_problem(fault.fault, fault.options, context)]
     outages = aimable_outages(usable)
     if not (outages and allowed.leader_events) or allowed.triggers is not None or rng.random() >= SHARE_WITH_FAILOVERS:
@@ -86,7 +87,8 @@ def add_failovers(
 
 def _hit_leaders(outages: FaultPool, splits: FaultPool, allowed: ExploreSpec, rng: random.Random) -> FaultStream:
     """Return a stream of `outages` of the current leader. In some runs, the campaign's own partitions are mixed in."""
-    unit, choices = allowed.election_seconds, []
+    unit = allowed.election_seconds
+    choices = []
     share_of_splits = rng.choice((0.0, 0.0, 0.0, 0.5)) if splits else 0.0
     for _ in range(_CHOICES_PER_STREAM):
         fault = rng.choice(outages)

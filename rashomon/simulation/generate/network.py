@@ -62,7 +62,8 @@ def randomize_network(case: RunSpec, system: Named, has_two_leaders: bool, is_ai
     does harm. `is_aimed` says that the run's faults strike at rare events. Its network is then usually fast, so that many
     procedures complete.
     """
-    simulation, allowed = case.simulation, case.explore or ExploreSpec()
+    simulation = case.simulation
+    allowed = case.explore or ExploreSpec()
     drifts = _possible_drifts(system)
     if not allowed.network or simulation.model_fields_set - {"liveness_seconds"}:
         return simulation
@@ -127,7 +128,8 @@ def _possible_minorities(case: RunSpec) -> Sequence[str]:
 
 def _minorities(fault: FaultChoice) -> Sequence[str]:
     """Return the values of `SimulationSpec.minority` that correspond to the partitions that this fault can create."""
-    isolation, model = fault_traits(fault.fault).isolation, FAULTS[fault.fault].Options
+    isolation = fault_traits(fault.fault).isolation
+    model = FAULTS[fault.fault].Options
     if isolation is None:
         return ()
     fixed = {option: value for option, value in fault.options.items() if not is_free(fault.named, option, model)}

@@ -74,7 +74,8 @@ def learn_from_trial(case: RunSpec) -> RunSpec:
 
 def _leader_events(trial: RunSpec, result: SimulationResult, types: Sequence[str]) -> list[str]:
     """Return the events, such as `send heartbeat`, that were frequent on a single node before the trial's partition."""
-    nodes, end_ns = trial.replica_names, trial.duration_seconds * _CALM_SHARE * SECOND
+    nodes = trial.replica_names
+    end_ns = trial.duration_seconds * _CALM_SHARE * SECOND
     nodes_by_event: dict[str, Counter[str]] = defaultdict(Counter)
     for step in result.trace or ():
         is_between_nodes = step["what"] in ("send", "deliver") and step["replica"] in nodes and step["peer"] in nodes
@@ -92,7 +93,8 @@ def _leader_events(trial: RunSpec, result: SimulationResult, types: Sequence[str
 
 def _acknowledgments(trial: RunSpec, result: SimulationResult) -> list[str]:
     """Return the types of the responses with which nodes confirmed operations other than reads."""
-    is_read, types = WORKLOADS[trial.workload.name].is_read, set()
+    is_read = WORKLOADS[trial.workload.name].is_read
+    types = set()
     for message, request in pairwise(result.trace or ()):
         if (message["what"], request["what"]) == ("deliver", "request") and not is_read(request["operation"]):
             types.add(f"{message['message']['type']}_ok")

@@ -148,7 +148,8 @@ def _randomize_protocol(
     options = dict(case.system.options)
     chosen: FieldValues = {}
     factor = max(_choose_timeout_factor(allowed, seed), min_factor)
-    listed, possible = protocol_traits(case.system.name).explored_values, free_options(model)
+    listed = protocol_traits(case.system.name).explored_values
+    possible = free_options(model)
     for name, default in default_options(case.system.name).items():
         if not is_free(case.system, name, model):
             continue

@@ -71,7 +71,8 @@ class _VirtualPlan(Plan):
 
     def entry_for(self, workload: str, seed: int) -> Entry:
         """Return the run for a seed. Every fourth run has the first fault pattern, and the others take turns."""
-        subject, rng = self.subject, run_rng(seed, "servers")
+        subject = self.subject
+        rng = run_rng(seed, "servers")
         if subject.require and seed % 2:
             return subject.campaign(subject.as_written(subject.cases[seed // 2 % len(subject.cases)], seed))
         number = (seed // 2 if subject.require else seed) - 1

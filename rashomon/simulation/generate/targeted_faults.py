@@ -83,7 +83,8 @@ def add_targeted_faults(
     rng = run_rng(seed, "aim")
     without_random_faults = rng.random() < SHARE_WITHOUT_RANDOM_FAULTS
     isolation_sample, triggers_sample = rng.random(), rng.random()
-    isolation, triggered = [], []
+    isolation = []
+    triggered = []
     is_isolation_requested = any(ISOLATE_LEADER in events for events in (triggers or {}).values())
     if is_aimed(allowed, seed) or (triggers and triggers_sample < SHARE_IF_REQUESTED):
         triggered = _generate_triggered_faults(space, allowed, seed)

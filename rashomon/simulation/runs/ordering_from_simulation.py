@@ -104,5 +104,6 @@ def _operation_steps(scenario: ScenarioSpec, events: Sequence[Event]) -> Iterato
         begins = event["type"] == "invoke"
         if begins:
             pending_by_process[process] = numbers_by_process[process].pop(0)
-        number, seconds = pending_by_process[process], event["time"] / 1e9
+        number = pending_by_process[process]
+        seconds = event["time"] / 1e9
         yield ScenarioStep(event="invoke" if begins else "complete", number=number, at_seconds=seconds)

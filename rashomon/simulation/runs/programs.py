@@ -137,7 +137,9 @@ class ProgramRun(ReplayCheckedRun):
         return "the program, or a file in its arguments, has changed" if is_rebuilt else divergence.likely_cause
 
     def _find_divergence(self, recorded: SimulationResult) -> Divergence | None:
-        first, second, trace = self._transcript, Transcript(), None
+        first = self._transcript
+        second = Transcript()
+        trace = None
         setup_seconds = math.inf if (seconds := recorded.seconds["setup"]) is None else seconds
         try:
             if first is None:

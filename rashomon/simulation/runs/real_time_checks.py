@@ -110,7 +110,8 @@ def confirm_in_real_time(
     wanted = _crashes_and_stalls(history)
     if not wanted or any(event.get("f") == REAL_TIME for event in history):
         return []
-    interrupt, seen = interrupt or threading.Event(), set[str]()
+    interrupt = interrupt or threading.Event()
+    seen = set[str]()
     doubt = f"this was in virtual time, and did not happen in {_REAL_TIME_TRIES} runs in real time"
     if progress is not None:
         show_phase(progress, "confirming in real time")
@@ -154,7 +155,8 @@ def _failures_in_real_time(spec: RunSpec, interrupt: threading.Event) -> set[str
 
 def _try_run(spec: RunSpec, until_ns: int, interrupt: threading.Event | None) -> SimulationResult | None:
     """Return the result of the first part of a run, or None if the run fails or is interrupted."""
-    interrupt, result = interrupt or threading.Event(), None
+    interrupt = interrupt or threading.Event()
+    result = None
     if not interrupt.is_set():
         with suppress(RashomonError):
             result = simulate(spec, statuses=False, until_ns=until_ns, interrupt=interrupt)

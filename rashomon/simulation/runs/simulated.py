@@ -59,7 +59,8 @@ class SimulatedRun(SimulatedSteps):
         long scenario until shortly after its last finding. If a scenario is valid, this method
         also determines which replicas preserved a write (see `rashomon.simulation.runs.surviving_write`).
         """
-        record, scenario = self._record, self.spec.scenario
+        record = self._record
+        scenario = self.spec.scenario
         if self.interrupt.is_set():
             return
         ends = [finding.prefix_end for check in record.checks for finding in check.findings]

@@ -116,7 +116,8 @@ def _find_needed_scheduled_faults(spec: RunSpec, kind: FindingKind) -> tuple[str
     killed: tuple[str, ...] = ("kill",)  # the liveness check kills replicas too
     without_check = updated(spec, simulation=updated(spec.simulation, liveness_seconds=0.0))
     if kind.is_stall or has_finding(without_check, kind):
-        spec, killed = (spec if kind.is_stall else without_check), ()
+        spec = spec if kind.is_stall else without_check
+        killed = ()
     streams = spec.nemesis.streams
     for name in fault_names(streams):
         rest = [fewer for stream in streams if (fewer := without_fault(stream, name)) is not None]

@@ -32,7 +32,8 @@ def minimize(items: Sequence[Item], is_enough: Callable[[list[Item]], bool]) -> 
             begin = max(0, end - size)
             fewer = kept[:begin] + kept[end:]
             if fewer and is_enough(fewer):
-                kept, removed = fewer, True
+                kept = fewer
+                removed = True
             end = begin
         if size == 1 and not removed:
             return kept

@@ -223,7 +223,8 @@ class Shrinker(ABC):
             begin = round(event_time - _SECONDS_BEFORE_FIRST_EVENT, 3)
             if begin <= 0:
                 return
-            rest, duration = start_at(scenario, begin), round(self.smallest.duration_seconds - begin, 3)
+            rest = start_at(scenario, begin)
+            duration = round(self.smallest.duration_seconds - begin, 3)
             candidates = (rest, *(swap_replicas(rest, *swap) for swap in swaps))
             if any(self._try(scenario=candidate, duration_seconds=duration) for candidate in candidates):
                 return
@@ -257,7 +258,8 @@ class Shrinker(ABC):
         times = [time for name in self._scenario.messages if (time := sent_seconds(name)) is not None]
         if not times:
             return
-        faults, begin = self._scenario.faults, max(0.0, round(min(times) - _PARTITION_MARGIN_SECONDS, 3))
+        faults = self._scenario.faults
+        begin = max(0.0, round(min(times) - _PARTITION_MARGIN_SECONDS, 3))
         for end in (round(max(times) + _PARTITION_MARGIN_SECONDS, 3), self.smallest.duration_seconds):
             for name, options in single_replica_partitions(self.smallest.allowed_faults, self.smallest.replica_names):
                 partition = ScenarioFault(fault=name, options=options, at_seconds=begin, until_seconds=max(begin, end))
@@ -275,7 +277,8 @@ class Shrinker(ABC):
 
     def _fewer_replicas(self) -> None:
         """Try to remove the highest-numbered replicas, or to remove another replica by first swapping it with the last."""
-        names, min_count = self.smallest.replica_names, max(1, self._min_replicas)
+        names = self.smallest.replica_names
+        min_count = max(1, self._min_replicas)
         for count in range(min_count, len(names)):
             if self._try_replicas(self._scenario, count):
                 return

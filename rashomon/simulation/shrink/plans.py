@@ -81,7 +81,8 @@ class PlanShrinker:
 
     def _choose_steps(self) -> Collection[PlanStep]:
         """Choose consecutive rounds, or some requests and faults, at random."""
-        rng, rounds = self._rng, self._plan.rounds
+        rng = self._rng
+        rounds = self._plan.rounds
         if rng.random() < 0.3:
             first = rng.choice((0, rng.randrange(len(rounds))))
             return [step for steps in rounds[first : first + rng.choice((1, 1, 2))] for step in steps]
@@ -113,7 +114,9 @@ class PlanShrinker:
         if finding is None:
             self._rejected.append(candidate)
         else:
-            self._smallest, self._finding, self._rejected = candidate, finding, []
+            self._smallest = candidate
+            self._finding = finding
+            self._rejected = []
         return finding is not None
 
     @property

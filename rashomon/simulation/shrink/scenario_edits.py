@@ -254,7 +254,8 @@ def minimize_by_group(
 def default_timeouts(spec: RunSpec) -> Iterator[FieldValues]:
     """Yield changes to the spec that reset the timeouts, first without and then with scaling the scenario's times."""
     assert spec.scenario is not None
-    options, defaults = spec.system.options, default_options(spec.system.name)
+    options = spec.system.options
+    defaults = default_options(spec.system.name)
     times = {
         name: defaults[name]
         for name in options

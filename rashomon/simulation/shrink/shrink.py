@@ -182,7 +182,8 @@ def shrink_in_parallel(
     executor.check_programs([spec])
     executor.timeout_seconds = limit_seconds + _MAX_SECONDS_AFTER_LIMIT
     running = {executor.submit(search, search_number=number) for number in numbers}
-    results, errors = [], []
+    results = []
+    errors = []
     while running and not cancelled():
         done, running = wait(running, POLL_SECONDS, FIRST_COMPLETED)
         errors += [error for future in done if (error := future.exception()) is not None]

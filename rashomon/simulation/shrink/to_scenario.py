@@ -65,7 +65,8 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     workload = WORKLOADS[spec.workload.name]
     keeps_final_reads = workload.is_eventual or (was_repeated and kind is not None and _needs_final_reads(kind))
     operations = _operations(spec, simulated.events[: begin if keeps_final_reads else None])
-    duration_seconds, resumes_at = _duration_seconds(simulated), None
+    duration_seconds = _duration_seconds(simulated)
+    resumes_at = None
     if spec.cluster_kind.simulates_executables and kind is not None and kind.is_stall:
         duration_seconds = spec.duration_seconds
         operations = [operation for operation in operations if operation.at_seconds < duration_seconds]
@@ -87,7 +88,8 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     )
     simulation = _RELIABLE_NETWORK if keeps_check else {**_RELIABLE_NETWORK, "liveness_seconds": 0.0}
     if spec.cluster_kind.runs_servers:  # single TCP segments mean nothing to a reader, so their faults stay as they are
-        scenario, simulation = updated(scenario, messages={}), {}
+        scenario = updated(scenario, messages={})
+        simulation = {}
     changes: FieldValues = {
         "scenario": scenario,
         "nemesis": NemesisSpec(name="scenario", allowed=sorted(spec.allowed_faults)),

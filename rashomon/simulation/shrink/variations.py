@@ -193,7 +193,8 @@ def random_excerpt(spec: RunSpec, finding: RunFinding, startup_seconds: float, r
     assert scenario is not None
     proof, related, *_ = likely_operations(spec, finding.proof)
     anchor = rng.choice(related[-3:]).at_seconds if proof else spec.duration_seconds
-    faults, count = sorted(scenario.faults, key=lambda fault: fault.at_seconds), rng.choice(_EXCERPT_FAULT_COUNTS)
+    faults = sorted(scenario.faults, key=lambda fault: fault.at_seconds)
+    count = rng.choice(_EXCERPT_FAULT_COUNTS)
     earlier = sum(fault.at_seconds <= anchor for fault in faults)
     first = max(0, min(earlier - rng.randint(0, count), len(faults) - count))
     faults = faults[first : first + count]
@@ -205,7 +206,8 @@ def random_excerpt(spec: RunSpec, finding: RunFinding, startup_seconds: float, r
         inside = min(max(time, begin), end)
         return new_begin + inside - begin + (time - inside) * _SQUEEZE
 
-    share, keeps_messages = rng.choice(_SHARES_OF_OTHER_OPERATIONS), rng.random() < 0.3
+    share = rng.choice(_SHARES_OF_OTHER_OPERATIONS)
+    keeps_messages = rng.random() < 0.3
     kept = rng.choice((proof, related))
     operations = [
         operation

@@ -180,7 +180,8 @@ class RequestSender:
         `timeout_seconds` defaults to the clients' timeout. As with a real cluster, a refused connection is the only
         network error that proves that the operation had no effect.
         """
-        world, target = self._world, self._hosts[replica]
+        world = self._world
+        target = self._hosts[replica]
         request = _SimulatedRequest(target, world.new_token(), client, number, on_outcome)
         world.monitor.sent(client, number)
         mode = world.network.send(target.client_requests, client, encode(operation), request.arrive, client, number)
@@ -200,7 +201,8 @@ class RequestSender:
         """Send a membership change request directly to a replica, bypassing the network. `on_outcome` is called exactly
         once.
         """
-        world, target = self._world, self._hosts[replica]
+        world = self._world
+        target = self._hosts[replica]
         token = -world.new_token()
         is_finished = False
 

@@ -83,5 +83,6 @@ class VirtualDisk:
 
     def wipe(self) -> None:
         """Erase all records, synced or not."""
-        self.durable, self._pending = [], []
+        self.durable = []
+        self._pending = []
         self._replaces = self.dirty = False

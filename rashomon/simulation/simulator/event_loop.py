@@ -57,7 +57,8 @@ class EventLoop:
         """Run events until the virtual time reaches `until_ns` or the loop is stopped. Raises `TooManyEvents` at the
         event limit.
         """
-        heap, pop = self._heap, heapq.heappop
+        heap = self._heap
+        pop = heapq.heappop
         while heap and heap[0][0] <= until_ns and not self.stopped:
             self.now, _, event, arguments = pop(heap)
             event(*arguments)

@@ -298,7 +298,8 @@ class VirtualNetwork:
 
     def allow_holding(self) -> MessageHolder:
         """Return an object that can hold back the messages that replicas send from now on."""
-        self._holder, self._needs_names = MessageHolder(self._loop, self._affected), True
+        self._holder = MessageHolder(self._loop, self._affected)
+        self._needs_names = True
         return self._holder
 
     def delay_rare_messages(self, seconds: float) -> None:
@@ -450,7 +451,8 @@ class VirtualNetwork:
         if self._loses_responses and (loss := self._lost_responses.on_send(direction.link, direction.stream, name)):
             self._trace_loss(direction, name, "it was a response, and the link loses responses")
             return loss
-        arrival, late_ns = self._loop.now + delay + condition_delay, late_ns or 0
+        arrival = self._loop.now + delay + condition_delay
+        late_ns = late_ns or 0
         if delivery == "late":
             arrival += late_ns
         elif order_roll >= self._overtaking:
@@ -491,7 +493,8 @@ class VirtualNetwork:
         This is called when the replica starts, compacts its journal, or receives a rare type of message, as in an
         election.
         """
-        by_type, rng = self._old_copies[replica], self._old_copies_rng
+        by_type = self._old_copies[replica]
+        rng = self._old_copies_rng
         for _ in range(rng.choice(_OLD_COPIES_AT_ONCE) if by_type else 0):
             copies = by_type[rng.choice(list(by_type))]
             if not copies:
@@ -516,7 +519,8 @@ class VirtualNetwork:
         Any integer or string field may be an ID. If the message reuses the ID of a much earlier request, the response
         to that request is delivered again.
         """
-        content, now = decode(message.text), self._loop.now
+        content = decode(message.text)
+        now = self._loop.now
         source, target = message.direction.source, message.direction.target
         for field, value in content.items() if isinstance(content, dict) else ():
             if type(value) not in (int, str) or field == "type":
@@ -548,7 +552,8 @@ class VirtualNetwork:
 
     def _queued_delay(self, direction: LinkDirection, size: int) -> int | None:
         """Return the delay in nanoseconds that the link's condition adds to a message, or None if the message is lost."""
-        condition, now = direction.condition, self._loop.now
+        condition = direction.condition
+        now = self._loop.now
         if condition.mode in self.cutting_modes:
             return None
         latency_ns = condition.latency_ms * MILLISECOND

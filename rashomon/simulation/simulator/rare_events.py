@@ -32,7 +32,8 @@ class RecentEvents:
 
     def add(self, origin: Hashable, content: bytes, now_ns: int) -> float:
         """Record an event, and return the number of similar recent events from this origin, which is at least 1."""
-        counts, lowest = self._counts.setdefault(origin, {}), math.inf
+        counts = self._counts.setdefault(origin, {})
+        lowest = math.inf
         for word in {*_WORD.findall(content, 0, _EXAMINED_BYTES)} or (b"",):
             count, seen_ns = counts.get(word, (0.0, now_ns))
             count = 1.0 + count * 0.5 ** ((now_ns - seen_ns) / _DECAY_NS)
@@ -59,7 +60,8 @@ class RareDelays:
         """
         if now_ns >= self._end_ns:
             return 0
-        origin, rng = (link, kind), self._rng
+        origin = (link, kind)
+        rng = self._rng
         count = self._recent.add(origin, content, now_ns)
         if (until_ns := self._held_until_ns.get(origin, 0)) > now_ns:
             return until_ns - now_ns

@@ -84,7 +84,9 @@ class ReplicaIo(Io):
     def send(self, peer: str, message: Message) -> None:
         if peer not in self.peers:
             raise ValueError(f"{self.id} has no peer {peer!r} to send to")
-        replica, kind, text = self._replica, str(message.get("type", "message")), encode(message)
+        replica = self._replica
+        kind = str(message.get("type", "message"))
+        text = encode(message)
         replica.outgoing.append((peer, kind, text))
         if kind in replica.checked_messages:
             replica.actions.append(("send", peer, text, kind))
@@ -243,7 +245,8 @@ class SimulatedReplica:
             self.protocol = self.world.make_protocol(ReplicaIo(self))
             self.protocol.recover(records)
             if self.world.monitor.remembers(self.id):
-                status, clients = self.status(), partial(_clients_of, self.protocol)
+                status = self.status()
+                clients = partial(_clients_of, self.protocol)
                 self.world.monitor.recovered(self.world.time_ns, self.id, status, clients)
         except Exception as error:
             self._crash(error)
@@ -418,7 +421,8 @@ class SimulatedReplica:
         assert self.protocol is not None
         if self.status().get("members") == [self.id]:
             return  # a sole member does not need to consult other replicas
-        world, seconds = self.world, self.world.settings.liveness_seconds
+        world = self.world
+        seconds = self.world.settings.liveness_seconds
         timers = {name: due for due, _, name in self.timers.values()}
         messages = [(sender, decode(text)) for sender, text in self._last_messages]
         changes = [change for change in world.last_changes if change["key"] == query["key"]]
@@ -461,7 +465,8 @@ class SimulatedReplica:
 
     def _take_turn(self) -> None:
         """Handle the expired timers and the queued messages. An exception in a handler crashes the replica."""
-        protocol, mailbox = self.protocol, self._mailbox
+        protocol = self.protocol
+        mailbox = self._mailbox
         if protocol is None or self._syncing or self.paused:
             return
         try:
@@ -600,7 +605,8 @@ class SimulatedReplica:
         self, outgoing: Sequence[tuple[str, str, bytes]], replies: Sequence[tuple[Request, bytes]]
     ) -> None:
         world = self.world
-        send, replicas = world.network.send, self._hosts
+        send = world.network.send
+        replicas = self._hosts
         for peer, kind, text in outgoing:
             if world.message_filter is not None and not world.message_filter(self.id, peer, kind, text):
                 continue

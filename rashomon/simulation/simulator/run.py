@@ -300,7 +300,8 @@ class _ProtocolSimulation(Simulation):
         survivors = tuple(replica for replica in replicas if replica in needed)
         began = self.history.now()
         self.world.network.stop_baseline_faults()
-        minority, others = self.spec.simulation.minority, [replica for replica in replicas if replica not in needed]
+        minority = self.spec.simulation.minority
+        others = [replica for replica in replicas if replica not in needed]
         self._impair(others, minority)
         self.world.watch_for_late_successes()
         meanwhile = "" if minority == "killed" or not others else f" while {', '.join(others)} {_IMPAIRED[minority]}"
@@ -346,7 +347,8 @@ class _ProtocolSimulation(Simulation):
         """
         if self.world.needs_all:
             return replicas
-        rng, members = rng_for(self.spec.seed, "liveness"), dict[str, list[str]]()
+        rng = rng_for(self.spec.seed, "liveness")
+        members = dict[str, list[str]]()
         for replica in replicas:
             part = self.spec.part_by_replica[replica]
             # A spare that has joined counts as a server.

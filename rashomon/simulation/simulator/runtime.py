@@ -51,7 +51,8 @@ class SimulatedRuntime(TaskRuntime):
         became true.
         """
         loop = self.loop
-        next_tick, end = loop.now, loop.now + round(seconds * SECOND)
+        next_tick = loop.now
+        end = loop.now + round(seconds * SECOND)
         while until is None or not until():
             if loop.now >= end:
                 return False
@@ -125,5 +126,6 @@ class _LoopTask:
     def _end_wait(self, number: int) -> None:
         if number == self._wait_number:
             self._wait_number += 1
-            stopped, self._may_end_early = self._may_end_early and self._group.stopped, False
+            stopped = self._may_end_early and self._group.stopped
+            self._may_end_early = False
             self.resume(stopped)

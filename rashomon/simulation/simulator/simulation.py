@@ -162,7 +162,8 @@ class Simulation(ABC):
         self.samples = []
         if directory is None or trace is None:
             return world, InMemoryHistory(world), None
-        history, logs = WrittenHistory(world, directory / "history.jsonl"), directory / "logs"
+        history = WrittenHistory(world, directory / "history.jsonl")
+        logs = directory / "logs"
         cleanup.callback(history.close)
         cleanup.callback(trace.save, directory / "trace.jsonl")
         cleanup.callback(lambda: write_lines(directory / "statuses.jsonl", self.samples))
@@ -197,7 +198,8 @@ class Simulation(ABC):
         return ""
 
     def run(self) -> None:
-        world, loop = self.world, self.world.loop
+        world = self.world
+        loop = self.world.loop
         try:
             self.start_replicas()
             self.setup_seconds = self.runtime.now()

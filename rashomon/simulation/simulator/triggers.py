@@ -108,7 +108,8 @@ class _TriggeredStream:
             options["target"] = replica if trigger.hits == "replica" else peer
         until_ns = min(at_ns + round(choice.for_seconds * SECOND), self._end_ns)
         self._next_at_ns[scope] = until_ns + round(trigger.cooldown_seconds * SECOND)
-        self._missing_replies, self._healed_ns = trigger.after_replies, until_ns
+        self._missing_replies = trigger.after_replies
+        self._healed_ns = until_ns
         self._injected += 1
         own_seed = subseed(self._seed, self._name, "injection", self._injected)
         return PlannedInjection(at_ns / SECOND, until_ns / SECOND, choice.fault, options, number, own_seed)

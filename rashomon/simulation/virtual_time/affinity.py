@@ -20,7 +20,8 @@ def on_one_cpu(*, always_first: bool = False) -> Iterator[None]:
     A claim is a name in the abstract namespace of Unix sockets, which is freed even if its owner is killed; see unix(7).
     An audit needs `always_first`: the instruction `cpuid` reveals the number of the core, which the JVM keeps in its memory.
     """
-    allowed, current = os.sched_getaffinity(0), linux.libc().sched_getcpu()
+    allowed = os.sched_getaffinity(0)
+    current = linux.libc().sched_getcpu()
     with ExitStack() as cleanup:
         claim = cleanup.enter_context(socket.socket(socket.AF_UNIX))
         for cpu in [min(allowed)] if always_first else sorted(allowed, key=lambda cpu: cpu != current):

@@ -39,7 +39,8 @@ class Audit:
 
     def resume(self, program: TracedProgram, thread: TracedThread, signal: int) -> int:
         """Like `Tracee.resume`, but hash the registers at every system call on the way."""
-        tracee, registers = thread.tracee, thread.tracee.registers
+        tracee = thread.tracee
+        registers = thread.tracee.registers
         while True:
             tracee.load_registers()
             call = f"{registers[x86_64.ORIG_RAX]}({registers[x86_64.RDI]:x}) = {registers[x86_64.RAX]}"

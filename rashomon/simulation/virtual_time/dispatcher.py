@@ -42,7 +42,9 @@ class ThreadDispatcher:
 
     def run_until_idle(self, loop_ns: int) -> int:
         """Run threads until all are parked. Return the monotonic time at which something is due next, or NEVER."""
-        program, scheduler, pipes = self._program, self._program.scheduler, self._program.pipes
+        program = self._program
+        scheduler = self._program.scheduler
+        pipes = self._program.pipes
         monotonic_ns = program.clock.catch_up(loop_ns)
         if monotonic_ns >= self._slice_end_ns:
             self._slice_end_ns = monotonic_ns + _SLICE_NS
@@ -60,7 +62,8 @@ class ThreadDispatcher:
 
     def _run(self, thread: TracedThread) -> None:
         """Run a thread until it parks or ends."""
-        program, tracee = self._program, thread.tracee
+        program = self._program
+        tracee = thread.tracee
         program.clock.move_to(thread.process.address_space.clock_words)
         signal = 0
         try:

@@ -65,7 +65,8 @@ def epoll_delay_ns(program: TracedProgram, thread: TracedThread, timeout_ms: int
 
 def notice_parked(monitor: GoMonitor, thread: TracedThread, monotonic_ns: int) -> None:
     """Shorten or lengthen the monitor's nap, depending on the call in which another thread of its process has just parked."""
-    sleeper, registers = monitor.thread, thread.tracee.registers
+    sleeper = monitor.thread
+    registers = thread.tracee.registers
     if thread is sleeper:
         return
     number = registers[ORIG_RAX]
@@ -76,7 +77,8 @@ def notice_parked(monitor: GoMonitor, thread: TracedThread, monotonic_ns: int) -
     is_needed = not thread.is_idle_in_go and number != _EPOLL_PWAIT
     if is_needed == monitor.is_needed and number != Syscall.READ:
         return
-    monitor.is_needed, monitor.naps = is_needed, 0
+    monitor.is_needed = is_needed
+    monitor.naps = 0
     monitor.min_delay_ns = monitor.sync_delay_ns if number in _SYNCS else 0
     if sleeper.suspended_call and sleeper.tracee.registers[ORIG_RAX] == _NANOSLEEP:
         delay_ns = max(_NAP_NS, monitor.min_delay_ns) if is_needed else monitor.unneeded_delay_ns

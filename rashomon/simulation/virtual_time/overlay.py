@@ -72,7 +72,9 @@ class FileOverlay:
 
     def _resolve(self, path: bytes, tid: int, follows_link: bool) -> tuple[bytes, bool]:
         """Return the location of a path, and whether the way there led through the overlay; see path_resolution(7)."""
-        names, links, is_redirected = path.split(b"/")[::-1], 0, False
+        names = path.split(b"/")[::-1]
+        links = 0
+        is_redirected = False
         way = [b""]
         while names:
             if (name := names.pop()) == b".." and len(way) > 1:
@@ -82,7 +84,8 @@ class FileOverlay:
             if (location := way[-1] + b"/" + name) in (b"/proc/self", b"/proc/thread-self"):
                 location = b"/proc/%d" % tid
             elif location in self._taken:
-                location, is_redirected = self._root + location, True
+                location = self._root + location
+                is_redirected = True
             target = self._link_target(location) if names or follows_link else b""
             # Only the kernel can follow a link in /proc to a deleted file. A deleted directory still has its parent.
             if not target or (target.endswith(b" (deleted)") and _OF_PROCESS.match(location) and b".." not in names):

@@ -20,7 +20,8 @@ def unavailable_reason() -> str | None:
 
     Containers and security modules can forbid any of the system calls that are needed, so the test is to run a small program.
     """
-    system, machine = platform.system(), platform.machine()
+    system = platform.system()
+    machine = platform.machine()
     if system != "Linux" or machine != "x86_64" or struct.calcsize("P") != 8:
         return f"this is {system} on {machine}, not Linux on x86-64 with a 64-bit Python"
     if _kernel_version() < _OLDEST_KERNEL:

@@ -69,7 +69,8 @@ class StallWatchdog:
         """Return a reason if the current virtual second has cost too much. A fast program causes no reading of /proc."""
         self.is_measuring = self._sampled_second == self.virtual_second
         if not self.is_measuring:
-            self._sampled_second, self._first_cpu_seconds = self.virtual_second, None
+            self._sampled_second = self.virtual_second
+            self._first_cpu_seconds = None
             return None
         cpu_seconds = self.tracer_cpu_seconds + self._program_cpu_seconds()
         if self._first_cpu_seconds is None:

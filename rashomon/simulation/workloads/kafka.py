@@ -71,7 +71,8 @@ class KafkaWorkload(EventualWorkload):
         return self.plan_in_step(process, number, 0)
 
     def plan_in_step(self, process: int, number: int, lag: int) -> Operation:
-        place, client = number % _OPERATIONS_PER_ASSIGNMENT, client_of(process, self.clients)
+        place = number % _OPERATIONS_PER_ASSIGNMENT
+        client = client_of(process, self.clients)
         # One operation of each pair is a send, so every send has its own place in the order, and no log gets too many.
         pair, is_second = divmod(number, 2)
         if place and is_second == (random_share_for(self.seed, "send", client, pair) < 0.5):

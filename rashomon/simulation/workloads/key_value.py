@@ -65,11 +65,14 @@ class LinearizableKeyValue(KeyedWorkload):
     options: LinearizableKeyValueOptions
 
     def plan(self, process: int, number: int) -> Operation:
-        key, options, rng = self.key(process, number), self.options, self.rng(process, number)
+        key = self.key(process, number)
+        options = self.options
+        rng = self.rng(process, number)
         f = choose_by_weight(rng, {"read": options.read, "write": options.write, "cas": options.cas})
         if f == "read":
             return self.final_operation(key)
-        expected, value = rng.randrange(options.values), self.value(process, number)
+        expected = rng.randrange(options.values)
+        value = self.value(process, number)
         return {"f": f, "key": key, "value": [expected, value] if f == "cas" else value}
 
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:

@@ -162,7 +162,8 @@ def _shares_of_time(
 
 def _weigh(sampled: Failures, wanted: Failures, episode: Episode, measured: Iterator[SpanResult]) -> Downtime:
     """Return an episode's importance-weighted downtime by cause. Consumes one item of `measured` for each of its spans."""
-    lost, weight = dict.fromkeys(CAUSES, 0.0), 1.0
+    lost = dict.fromkeys(CAUSES, 0.0)
+    weight = 1.0
     for span, measurement in zip(episode, measured, strict=False):
         kill_rate, restart_rate = wanted.rates(span.down + (-1 if span.is_kill else 1))
         weight *= (kill_rate if span.is_kill else restart_rate) / (kill_rate + restart_rate) / span.sampling_probability

@@ -81,8 +81,10 @@ class Failures:
 
     def _generate_episode(self, number: int, min_kill_probability: float) -> Iterator[Span]:
         rng = rng_for(self.seed, "failures", number)
-        up, down = [f"n{index + 1}" for index in range(self.replicas)], list[str]()
-        is_kill, probability = True, 1.0
+        up = [f"n{index + 1}" for index in range(self.replicas)]
+        down = list[str]()
+        is_kill = True
+        probability = 1.0
         while True:
             source, target = (up, down) if is_kill else (down, up)
             target.append(source.pop(rng.randrange(len(source))))

@@ -177,10 +177,14 @@ class _Cluster:
 
     def _run_for(self, seconds: float, after_kill: bool) -> SpanResult:
         """Simulate `seconds` of virtual time while the client writes, and return the measured downtime."""
-        loop, began, lost = self._loop, self._loop.now, defaultdict[str, float](float)
-        self._end, self._steady_at = began + round(seconds * SECOND), None
+        loop = self._loop
+        began = self._loop.now
+        lost = defaultdict[str, float](float)
+        self._end = began + round(seconds * SECOND)
+        self._steady_at = None
         self._statuses = self._read_statuses()
-        steady_from, is_blocked = began + _STEADY_NS, False
+        steady_from = began + _STEADY_NS
+        is_blocked = False
         while loop.now < self._end:
             loop.events = 0  # reset the counter, because the limit on events is meant for short runs
             outage = self._write(after_kill)
@@ -189,7 +193,8 @@ class _Cluster:
                     lost[cause] += nanoseconds / SECOND
                 if is_blocked := self._acknowledged_at is None and sum(outage.values()) >= _BLOCKED_NS:
                     break
-                steady_from, self._steady_at = loop.now + _STEADY_NS, None
+                steady_from = loop.now + _STEADY_NS
+                self._steady_at = None
             interval = SECOND // 5
             if loop.now >= steady_from:
                 self._steady_at = self._steady_at or loop.now
@@ -213,7 +218,9 @@ class _Cluster:
 
     def _write(self, after_kill: bool) -> dict[str, int]:
         """Send writes until one is acknowledged or the span ends. Return the time spent waiting in nanoseconds, by cause."""
-        loop, began, waited = self._loop, self._loop.now, defaultdict[str, int](int)
+        loop = self._loop
+        began = self._loop.now
+        waited = defaultdict[str, int](int)
         self._forget_writes()
         while self._is_waiting():
             before = loop.now
@@ -250,7 +257,8 @@ class _Cluster:
         """Ignore all writes sent so far, so that only the acknowledgment of a new write shows that the cluster is
         available.
         """
-        self._first_awaited, self._acknowledged_at = self._writes + 1, None
+        self._first_awaited = self._writes + 1
+        self._acknowledged_at = None
         self._pending.clear()
 
     def _follow_roles(self) -> bool:
@@ -259,7 +267,8 @@ class _Cluster:
         Return whether any replica changed its role, leader or term, or started or stopped waiting for a lease.
         """
         before, self._statuses = self._statuses, self._read_statuses()
-        leader_role, has_reacted = self._world.protocol.leader_role, False
+        leader_role = self._world.protocol.leader_role
+        has_reacted = False
         for name, status in self._statuses.items():
             has_reacted |= _view(status) != _view(before[name])
             if status["role"] == leader_role != before[name]["role"] and (
@@ -284,7 +293,8 @@ class _Cluster:
         if replica in self._pending and self._pending[replica][0] == number:
             del self._pending[replica]
         if outcome.type == "ok" and number >= self._first_awaited and self._acknowledged_at is None:
-            self._acknowledged_at, self._last_responder = self._loop.now, replica
+            self._acknowledged_at = self._loop.now
+            self._last_responder = replica
 
     def _operation(self, number: int) -> Operation:
         if self._machine == "transactions":  # two keys that `partitioned` has in different groups

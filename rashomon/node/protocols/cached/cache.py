@@ -111,7 +111,9 @@ class Cache:
         message = {"type": "commit", "read": versions, "written": list(changes)}
         transaction.is_validated = True
         if not self.options.writes_back:
-            message["changes"], self.result, transaction.may_be_committed = changes, result, True
+            message["changes"] = changes
+            self.result = result
+            transaction.may_be_committed = True
         self._send_request(transaction, message)
 
     def _commit_locally(self, transaction: Transaction, result: Any, changes: Changes) -> None:
@@ -127,7 +129,8 @@ class Cache:
 
     def _end_attempt(self, transaction: Transaction) -> None:
         self.concurrency.end(transaction)
-        transaction.pending_request, transaction.is_validated = 0, False
+        transaction.pending_request = 0
+        transaction.is_validated = False
         callbacks, self.callbacks = self.callbacks, {}
         self._release(callbacks)
         if self.options.cache == "none":
@@ -163,7 +166,8 @@ class Cache:
         before = self.channel
         if life < self.log.own.life or (before and [term, life] <= before.session[:2]):
             return
-        self.channel, self.callbacks = Channel(self.host, server, [term, life, self.host.starts]), {}
+        self.channel = Channel(self.host, server, [term, life, self.host.starts])
+        self.callbacks = {}
         if self.running and self.running.may_be_committed:
             self._give_up_commit(self.running)
         elif self.running:
@@ -211,7 +215,8 @@ class Cache:
             return
         match message["type"]:
             case "grant":
-                transaction.pending_request, transaction.is_validated = 0, False
+                transaction.pending_request = 0
+                transaction.is_validated = False
             case "committed":
                 self._reply(transaction, Outcome.ok(self.result))
                 self._finish(transaction)

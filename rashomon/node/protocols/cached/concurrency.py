@@ -59,7 +59,8 @@ class Optimistic(Concurrency):
     """Optimistic concurrency control. A transaction takes no locks, and restarts if an item changes before the commit."""
 
     def read(self, transaction: Transaction) -> dict[str, str]:
-        keys, copies = [key for key, _ in transaction.steps], self.items.copies
+        keys = [key for key, _ in transaction.steps]
+        copies = self.items.copies
         if transaction.restarts and not transaction.read and not all(key in copies for key in keys):
             return dict.fromkeys(keys, READ)  # on a retry, fetch all items at once so that none changes in between
         for key in keys:

@@ -245,7 +245,8 @@ class Cached(GroupHost):
         leases. A cache must therefore never return to an earlier term, even after a restart.
         """
         if term > self.term:
-            self.term, self.journals[CACHE] = term, []
+            self.term = term
+            self.journals[CACHE] = []
             self.record(CACHE, {"type": "term", "term": term, "group": CACHE})
         if term == self.term:
             self.cache.on_poll(server, term, life)
@@ -261,12 +262,14 @@ class Cached(GroupHost):
     def _notice_changes(self) -> bool:
         if self.paxos is None:
             return False
-        store, server = self.paxos.state, self.server
+        store = self.paxos.state
+        server = self.server
         if store.renewals != self.renewals:
             self.renewals, self.renewed_at = store.renewals, self.io.now()
         if server and (server.has_resigned or server.term != store.term or not self.paxos.is_leader):
             self.io.log(f"is no longer the server of term {server.term}")
-            server.has_resigned, self.server = True, None
+            server.has_resigned = True
+            self.server = None
             self.log.stop_sealing()
         return False
 

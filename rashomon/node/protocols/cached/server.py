@@ -140,13 +140,15 @@ class CacheServer:
         return max(renewed_at + self._longest_lease_seconds(), self.io.now() + self.options.failure_timeout_seconds)
 
     def _renew_own_lease(self) -> None:
-        now, seconds = self.io.now(), self.options.lease_seconds
+        now = self.io.now()
+        seconds = self.options.lease_seconds
         if self.is_renewing or self.lease_ends - now > (1 - _RENEWED_AFTER) * seconds:
             return
         self.is_renewing = True
 
         def on_done() -> None:
-            self.is_renewing, self.lease_ends = False, now + seconds
+            self.is_renewing = False
+            self.lease_ends = now + seconds
 
         self._submit("renew", {}, on_done)
 
@@ -175,7 +177,8 @@ class CacheServer:
         """Take back all items from a cache whose lease has expired. Their newest versions may exist only in that
         cache's log.
         """
-        holder.is_being_evicted, holder.channel = True, None
+        holder.is_being_evicted = True
+        holder.channel = None
         self.queue.pop(holder.name, None)
         self.io.log(f"the lease of {holder.name} has expired")
 
@@ -194,7 +197,8 @@ class CacheServer:
             on_changes({})
 
     def tick(self) -> None:
-        now, options = self.io.now(), self.options
+        now = self.io.now()
+        options = self.options
         if options.has_leases:
             self._renew_own_lease()
         for holder in self.holders.values():
@@ -225,11 +229,13 @@ class CacheServer:
     # ---- messages from caches
 
     def on_message(self, sender: str, message: Message) -> None:
-        holder, session = self.holders[sender], message["session"]
+        holder = self.holders[sender]
+        session = message["session"]
         if session[:2] != [self.term, holder.life] or holder.is_being_evicted:
             return
         if holder.channel is None or holder.channel.session < session:
-            holder.channel, holder.has_reported = Channel(self.host, sender, session), False
+            holder.channel = Channel(self.host, sender, session)
+            holder.has_reported = False
             self.queue.pop(sender, None)
         channel = holder.channel
         if channel.session != session:
@@ -251,7 +257,9 @@ class CacheServer:
         self._serve()
 
     def _on_holds(self, holder: Holder, message: Message) -> None:
-        holder.holds, holder.callbacks, holder.locked = dict(message["items"]), {}, set()
+        holder.holds = dict(message["items"])
+        holder.callbacks = {}
+        holder.locked = set()
         holder.is_known = holder.has_reported = True
         self._count_lease(holder)
         self._store(message["changes"])

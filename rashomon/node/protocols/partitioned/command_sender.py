@@ -86,7 +86,8 @@ class CommandSender:
                 command.on_result(None)
             elif now >= command.sent_at + self._retry_seconds:
                 command.redirects = 0
-                members, known = self._groups[command.group], self._leaders[command.group]
+                members = self._groups[command.group]
+                known = self._leaders[command.group]
                 if known == command.target:
                     known = self._leaders[command.group] = members[(members.index(known) + 1) % len(members)]
                 self._resend(command, known)

@@ -83,7 +83,8 @@ class TransactionCoordinator:
 
     def result(self) -> list[Any]:
         """Assemble the result of the whole transaction: its steps in their original order, with the values that were read."""
-        votes, steps = dict(self.votes), list(self.steps)
+        votes = dict(self.votes)
+        steps = list(self.steps)
         if self.home.name in self.parts:
             votes[self.home.name] = self.home.state.locked[self.transaction]["result"]
         for group, indexes in self.parts.items():

@@ -291,7 +291,8 @@ class GroupState(Machine):
         self.leaving = shares
 
     def _apply_give(self, given: Fields) -> None:
-        self.given, self.leaving = given, []
+        self.given = given
+        self.leaving = []
         self.shares = [share for share in self.shares if share not in given["shares"]]
         rest = {key: value for key, value in self.data.snapshot().items() if key not in given["values"]}
         self.data.restore(rest)

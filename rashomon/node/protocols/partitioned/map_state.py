@@ -85,7 +85,8 @@ class MapState(Machine):
                 assert self.move is not None
                 moving, to = self.move["shares"], self.move["to"]
                 self.owners = [to if share in moving else owner for share, owner in enumerate(self.owners)]
-                self.version, self.move = self.move["number"], None
+                self.version = self.move["number"]
+                self.move = None
 
     def snapshot(self) -> Any:
         return {"version": self.version, "owners": self.owners, "move": self.move, "views": self.views}

@@ -162,7 +162,8 @@ class NamedPrimary(Protocol):
 
     def on_timer(self, name: str) -> None:
         self.io.set_timer("tick", self.options.retry_seconds)
-        now, limit = self.io.now(), self.io.now() - self.options.failure_timeout_seconds
+        now = self.io.now()
+        limit = self.io.now() - self.options.failure_timeout_seconds
         hears_map = self.map_responded_at > limit
         value = {"replica": self.io.id, "hears": hears_map}
         requested_at = now if hears_map else -math.inf
@@ -195,7 +196,8 @@ class NamedPrimary(Protocol):
         if result is None or result[1]["number"] < self.view["number"]:
             return
         self.view = result[1]
-        number, is_primary = self.view["number"], self.view["primary"] == self.io.id
+        number = self.view["number"]
+        is_primary = self.view["primary"] == self.io.id
         if self.led and not (is_primary and number == self.led):
             self._stop_leading()
         if not is_primary:
@@ -237,16 +239,19 @@ class NamedPrimary(Protocol):
         self._commit()
 
     def _stop_leading(self) -> None:
-        self.led, self.is_synced = 0, False
+        self.led = 0
+        self.is_synced = False
         for request in (*self.waiting.values(), *self.reads):
             self.io.reply(request, Outcome.info("another replica became the primary", leader=self.view["primary"]))
-        self.waiting, self.reads = {}, []
+        self.waiting = {}
+        self.reads = []
 
     def _change_members(self) -> None:
         """Request a new view that removes a silent member or adds a replica that has caught up."""
         if self.view_being_replaced or self.map_responded_at < self.io.now() - self.options.failure_timeout_seconds / 2:
             return  # if the map is silent too, this replica is probably the one that is cut off
-        members, limit = self.view["members"], self.io.now() - self.options.failure_timeout_seconds
+        members = self.view["members"]
+        limit = self.io.now() - self.options.failure_timeout_seconds
         needed = {*members, *self.joining} - {self.io.id}
         silent = [name for name in needed if max(self.heard_at.get(name, 0), self.began_at) < limit]
         if silent:

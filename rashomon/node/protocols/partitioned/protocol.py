@@ -320,7 +320,8 @@ class Partitioned(GroupHost):
         return super().describe(message)
 
     def _make_group(self, name: str) -> Group:
-        protocol, options = self.options.protocol_class_of(name), self.options.for_group(name)
+        protocol = self.options.protocol_class_of(name)
+        options = self.options.for_group(name)
         state = self.state_class(name, type(self.machine), self.owners, self.cluster)
         group = Group(self, name, self.cluster[name], protocol, state(), options)
         if isinstance(group.protocol, NamedPrimary):
@@ -397,10 +398,12 @@ class Partitioned(GroupHost):
         """
         noticed = False
         for name, group in self.groups.items():
-            changes, leads = group.state.changes, group.is_leader
+            changes = group.state.changes
+            leads = group.is_leader
             if self.seen.get(name) == changes and leads == (name in self.led):
                 continue
-            self.seen[name], noticed = changes, True
+            self.seen[name] = changes
+            noticed = True
             if leads and name not in self.led:
                 self.led.add(name)
                 self.begin_to_lead(group)
@@ -418,7 +421,8 @@ class Partitioned(GroupHost):
     def _report_locks(self, group: Group) -> None:
         """On a group's leader, report the keys that in-doubt transactions have locked or released."""
         locked = {key for held in group.state.locked.values() for key in held["keys"]}
-        before, self.reported_locks[group.name] = self.reported_locks.get(group.name, set()), locked
+        before = self.reported_locks.get(group.name, set())
+        self.reported_locks[group.name] = locked
         for key in sorted(locked ^ before) if group.is_leader else ():
             old, new = ("unlocked", "locked") if key in locked else ("locked", "unlocked")
             self.io.state_changed(f"key {key}", old, new)

@@ -23,7 +23,8 @@ class KeyValueClient(MaelstromClient):
         return max(1.0, _TIMEOUT_IN_LATENCIES * latency_seconds)
 
     def execute(self, operation: Operation) -> Exchange:
-        key, value = key_in_request(operation["key"]), operation["value"]
+        key = key_in_request(operation["key"])
+        value = operation["value"]
         if operation["f"] == "write":
             return call({"type": "write", "key": key, "value": value})
         if operation["f"] == "cas":

@@ -82,7 +82,8 @@ class PacedLoop(EventLoop):
 
     def run(self, until_ns: int) -> None:
         """Run events and serve pipes until the clock reaches `until_ns`. Raises `RunFailed` if the machine is far too slow."""
-        heap, pop = self._heap, heapq.heappop
+        heap = self._heap
+        pop = heapq.heappop
         while True:
             horizon = min(self._clock_ns + _EARLY_NS, until_ns)
             while heap and heap[0][0] <= horizon and not self.stopped:

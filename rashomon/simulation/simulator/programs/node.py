@@ -218,7 +218,8 @@ class Node:
         self._is_advance_scheduled = False
         if self.process is None:
             return
-        process, earlier_delay_ns = self.process, self.process.added_delay_ns
+        process = self.process
+        earlier_delay_ns = self.process.added_delay_ns
         wake_ns = process.advance(self._loop.now)
         if self.is_ready:
             self.added_delay_ns += process.added_delay_ns - earlier_delay_ns
@@ -276,7 +277,8 @@ class Node:
             raise self._flood(lines[-1])
         for line in lines:
             if line and not line.isspace():
-                self.last_line_ns, self._asked_ns = self._loop.now, None
+                self.last_line_ns = self._loop.now
+                self._asked_ns = None
                 self.on_line(self, line)
 
     def allow_response(self) -> None:

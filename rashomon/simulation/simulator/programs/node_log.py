@@ -64,7 +64,8 @@ class NodeLog:
 
     def flush(self) -> None:
         """Write everything that has arrived. The first call must come after the setup has ended or failed."""
-        early, self._early = self._early or [], None
+        early = self._early or []
+        self._early = None
         for now_ns, data in early:
             self._write(now_ns, data)
         with suppress(OSError):

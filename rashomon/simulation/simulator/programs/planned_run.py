@@ -192,7 +192,8 @@ class PlanExecutor:
     # ---- requests and faults
 
     def _request(self, step: OperationStep) -> None:
-        node, token = self._node(step.node), object()
+        node = self._node(step.node)
+        token = object()
         if node not in self._outages:
             self._pending.add(token)
         self._phases.clients.submit(node, step.operation, partial(self._on_completion, token))
@@ -203,7 +204,8 @@ class PlanExecutor:
             self._notify("responses")
 
     def _inject(self, step: FaultStep) -> None:
-        node, now = self._node(step.node), self._world.time_ns / SECOND
+        node = self._node(step.node)
+        now = self._world.time_ns / SECOND
         is_last_follower = step.node == "follower" and len(self._outages) + 2 >= len(self._nodes)
         if node in self._outages or (is_last_follower and step.seconds is None):
             return
@@ -247,7 +249,8 @@ class ElectionObserver:
             return "leader"
         began_ns, receivers = self._broadcasts.pop((sender, kind), (now_ns, set()))
         if now_ns - began_ns > _BROADCAST_NS:
-            began_ns, receivers = now_ns, set()
+            began_ns = now_ns
+            receivers = set()
         receivers.add(receiver)
         if len(receivers) < self._peer_count:
             self._broadcasts[sender, kind] = began_ns, receivers

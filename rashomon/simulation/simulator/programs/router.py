@@ -57,7 +57,8 @@ class Router:
                 direction.set_delay(HOP_NS, 0)
 
     def _directions_from(self, source: str) -> dict[str, LinkDirection]:
-        network, directions = self._world.network, {}
+        network = self._world.network
+        directions = {}
         for target in (*self._nodes, *self._services):
             link = Link(source, target)
             direction = network.requests.get(link) or LinkDirection(link, "requests", self._world.settings)
@@ -146,7 +147,8 @@ class Router:
         response: Body = self._services[service].handle(source, request)
         if "msg_id" in request:
             response = {**response, "in_reply_to": request["msg_id"]}
-        body, kind = encode_json(response), response["type"]
+        body = encode_json(response)
+        kind = response["type"]
         number = self._count(service, source, body)
         if source in self._nodes:
             receiver = self._nodes[source]

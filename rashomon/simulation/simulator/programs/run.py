@@ -174,7 +174,8 @@ class _ProgramSimulation(Simulation):
                 raise self._explain_silence(next(iter(self.cluster.clients.pending_setups.values())))
 
     def _explain_silence(self, request: SentRequest) -> mistakes.ProgramMistake:
-        node, seconds = request.node, self.cluster.options.init_timeout_seconds
+        node = request.node
+        seconds = self.cluster.options.init_timeout_seconds
         silence = mistakes.no_response(node.name, request.line, request.type, seconds, last_line(node.log.tail))
         return self._find_withheld_output(node) or silence
 
@@ -201,7 +202,8 @@ class _ProgramSimulation(Simulation):
         """End the run if it is interrupted or a program has exited, and write the logs. Repeats until the run ends."""
         if not self._is_watching:
             return
-        loop, interrupt = self.world.loop, self.controls.interrupt
+        loop = self.world.loop
+        interrupt = self.controls.interrupt
         self._record_deaths()
         if self.history.error:
             raise RunFailed(self.history.error)

@@ -101,7 +101,8 @@ def _when(write: _Write, setup_seconds: float) -> str:
 
 def _excerpt(data: bytes, offset: int) -> str:
     """Quote the bytes around an offset."""
-    start, end = max(0, offset - _CONTEXT_BYTES), max(offset, _CONTEXT_BYTES) + _CONTEXT_BYTES
+    start = max(0, offset - _CONTEXT_BYTES)
+    end = max(offset, _CONTEXT_BYTES) + _CONTEXT_BYTES
     text = printable(data[start:end].decode("utf-8", "replace").removesuffix("\n"))
     before = "..." if start > 0 else ""
     after = "..." if end < len(data) else ""

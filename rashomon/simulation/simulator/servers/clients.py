@@ -48,7 +48,8 @@ class ClientSession:
         self._unsent, self._received = bytearray(), bytearray()
         self._on_response: OnResponse | None = None
         self._requests = 0
-        connection, directory = socket.socket(socket.AF_UNIX), os.open(machine.directory, os.O_RDONLY)
+        connection = socket.socket(socket.AF_UNIX)
+        directory = os.open(machine.directory, os.O_RDONLY)
         try:
             connection.setblocking(False)
             connection.connect(f"/proc/self/fd/{directory}/{_SOCKET_NAME}")  # the real path may be too long
@@ -141,7 +142,8 @@ class ClientRunner:
 
         A session is closed after an unknown outcome, because a late response could be attributed to the next request.
         """
-        key, seconds = (client, replica), response_seconds(timeout_seconds)
+        key = (client, replica)
+        seconds = response_seconds(timeout_seconds)
 
         def on_connected(response: Response) -> None:
             if "ok" in response:

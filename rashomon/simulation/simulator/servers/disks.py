@@ -120,11 +120,13 @@ class ServerDisk:
         return self._models.get(self._inodes.of(file.identity).number)
 
     def _add(self, model: File, change: FileChange) -> None:
-        change.ended_at, self._changed_seconds[model] = self._step(), self._loop.now / SECOND
+        change.ended_at = self._step()
+        self._changed_seconds[model] = self._loop.now / SECOND
         model.add(change)
 
     def sync(self, file: DescriptorCopy | None, byte_range: ByteRange) -> Generator[int, None, None]:
-        began_at, began_ns = self._step(), self._loop.now
+        began_at = self._step()
+        began_ns = self._loop.now
         models = list(self._models.values()) if file is None else list(filter(None, [self._model(file)]))
         if file is not None and self._world.begun:
             self._uses[self._inodes.number_of(file.identity)].syncs += 1
@@ -317,7 +319,8 @@ def roll_back_files(
     kept: dict[str, str] = {}
     lost_files = []
     for file, paths in paths_by_file.items():
-        real, status = paths[0], paths[0].stat()
+        real = paths[0]
+        status = paths[0].stat()
         if any(map(real.match, partial.synced_names)) or (only_failed and not file.last_failure_at):
             continue
         lost = {change for change in file.changes if not change.is_durable and (change.failed_at or not only_failed)}
@@ -325,7 +328,8 @@ def roll_back_files(
             kept |= {str(path.relative_to(directory)): doubt for path in paths}
         elif lost:
             apply_changes([change for change in file.changes if change not in lost], file.synced)
-            name, size = bytes(real.relative_to(directory)).decode("utf-8", "replace"), file.synced.stat().st_size
+            name = bytes(real.relative_to(directory)).decode("utf-8", "replace")
+            size = file.synced.stat().st_size
             left = partial.choose(name, size, status.st_size) if _are_appends(lost, size) else None
             real.chmod(status.st_mode | stat.S_IWUSR)
             if left:

@@ -98,7 +98,8 @@ class ServerHost(Host):
     # ---- starts and exits
 
     def start(self, place: Place, system: System) -> None:
-        name, programs = place.replica, system.programs_at(place)
+        name = place.replica
+        programs = system.programs_at(place)
         replica = self.replicas[name]
         self._disks.before_start_with(name, self._disks.by_replica[name])
         replica.incarnation += 1
@@ -116,7 +117,8 @@ class ServerHost(Host):
     def _start_programs(
         self, replica: ServerReplica, programs: Programs, commands: Mapping[str, Sequence[str]]
     ) -> None:
-        name, user_id = replica.machine.name, _user_id(programs.user)
+        name = replica.machine.name
+        user_id = _user_id(programs.user)
         disk = self._disks.by_replica[name]
 
         def on_exit(program: MachineProgram) -> None:
@@ -145,9 +147,11 @@ class ServerHost(Host):
             self.on_output(self._world.loop.now, replica.machine.name, "stderr", data)
 
     def _on_exit(self, replica: ServerReplica, programs: Programs, program: MachineProgram) -> None:
-        label, exit_code = replica.programs.pop(program), program.exit_code
+        label = replica.programs.pop(program)
+        exit_code = program.exit_code
         if replica.is_preparing and exit_code == 0:
-            replica.is_preparing, replica.is_prepared = False, True
+            replica.is_preparing = False
+            replica.is_prepared = True
             self._start_programs(replica, programs, programs.commands)
             return
         if replica.is_preparing:
@@ -168,13 +172,16 @@ class ServerHost(Host):
 
     def _end(self, replica: ServerReplica, exit_code: int | None) -> None:
         replica.added_delay_ns += replica.delay_of_processes_ns()
-        replica.state, replica.exit_code, replica.is_stopping = "down", exit_code, False
+        replica.state = "down"
+        replica.exit_code = exit_code
+        replica.is_stopping = False
         programs, replica.programs = replica.programs, {}
         for program in programs:
             replica.machine.kill(program)
 
     def _wake(self, replica: ServerReplica) -> None:
-        replica.state, replica.woken_ns = "up", self._world.loop.now
+        replica.state = "up"
+        replica.woken_ns = self._world.loop.now
         replica.wakings += 1
 
     # ---- faults
@@ -228,7 +235,8 @@ class ServerHost(Host):
 
     def empty(self, replica: str) -> WipeResult:
         target = self.replicas[replica]
-        directory, before = target.machine.directory, size_of_files(target.machine.directory)
+        directory = target.machine.directory
+        before = size_of_files(target.machine.directory)
         _empty(directory)
         _empty(directory.with_name(f"{replica}.tmp"))
         target.machine.make_private_files()
@@ -348,7 +356,8 @@ class ServerClocks:
 
     def observe(self, replica: str, clock: ShiftedClock) -> ClockObservation:
         """Read the offset from the memory through which the programs read their clocks."""
-        now, processes = self._site.world.loop.now, self._processes_of(replica)
+        now = self._site.world.loop.now
+        processes = self._processes_of(replica)
         expected = (self._wall_offsets if clock == "wall" else self._monotonic_offsets)[replica]
         offsets_ns = [
             process.wall_clock_ns(now) - now if clock == "wall" else process.monotonic_offset_ns(now)

@@ -129,7 +129,8 @@ class ServerMachine:
         disk: HostDisk | None = None,
     ) -> MachineProgram:
         """Start a program with an empty standard input. If it cannot be executed, it exits as it would in a shell."""
-        site, program = self._site, MachineProgram(None, on_exit)
+        site = self._site
+        program = MachineProgram(None, on_exit)
         self._starts += 1
         launch = Launch(
             command=command,
@@ -217,7 +218,8 @@ class ServerMachine:
 
         A program can wake an earlier one through a Unix socket or a pipe, so all must have been idle in a row.
         """
-        processes, now = self.processes(), self._loop.now
+        processes = self.processes()
+        now = self._loop.now
         if len(processes) == 1:
             return processes[0].advance(now)
         due_times: list[int | None] = [None] * len(processes)

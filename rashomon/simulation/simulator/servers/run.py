@@ -84,7 +84,8 @@ class _ServerSimulation(Simulation):
         record = ClusterRecord.begin(spec.cluster, title=str(spec.system))
         cleanup.callback(record.remove)
         record.data.mkdir(parents=True, exist_ok=True)
-        names, audit = (*spec.replica_names, CLIENT, HARNESS), _open_audit(directory, cleanup)
+        names = (*spec.replica_names, CLIENT, HARNESS)
+        audit = _open_audit(directory, cleanup)
         self._site = Site(
             world,
             system,

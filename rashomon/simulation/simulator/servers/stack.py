@@ -218,8 +218,10 @@ class NetworkStack:
 
     def routes_to(self, target: NetworkStack, protocol: str, port: int) -> tuple[Route, Route]:
         """Return the routes to a machine and back, for an exchange that this machine begins."""
-        link, network = Link(self.name, target.name), self.world.network
-        there, back = network.requests.get(link), network.responses.get(link)
+        link = Link(self.name, target.name)
+        network = self.world.network
+        there = network.requests.get(link)
+        back = network.responses.get(link)
         return Route(self.world, there, protocol, port), Route(self.world, back, protocol, port)
 
     def add_to_audit(self, sock: NetworkSocket, data: bytes) -> None:

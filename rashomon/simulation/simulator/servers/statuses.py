@@ -51,7 +51,8 @@ class StatusPoller:
             self._poll(name)
 
     def status(self, name: str) -> Status | None:
-        replica, (wakings, status) = self._replicas[name], self._statuses.get(name, (0, None))
+        replica = self._replicas[name]
+        (wakings, status) = self._statuses.get(name, (0, None))
         return status if replica.state == "up" and replica.wakings == wakings else None
 
     def has_responded(self, name: str) -> bool:

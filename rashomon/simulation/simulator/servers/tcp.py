@@ -129,7 +129,8 @@ class TcpSocket(StreamSocket):
             raise CallFailed(errno.EISCONN)
         target, self.remote, self.local = self._stack.resolve(self, address)
         self._route, self._route_back = self._stack.routes_to(target, "tcp", address.port)
-        self.state, self.target = SocketState.CONNECTING, target.name
+        self.state = SocketState.CONNECTING
+        self.target = target.name
         self._send_syn(target, 0)
 
     def set_option(self, level: int, name: int, value: bytes) -> None:
@@ -155,7 +156,8 @@ class TcpSocket(StreamSocket):
             self._deliver()
         if not events & (READABLE | HUNG_UP):
             return False
-        size, has_unread_input = len(self._outbox), self._read_far_end()
+        size = len(self._outbox)
+        has_unread_input = self._read_far_end()
         harmless_writes = 0 if self.has_unseen_writes else _HARMLESS_WRITES
         may_unblock = (
             len(self._outbox) - size > _HARMLESS_BYTES or self.writes - self._collected_writes > harmless_writes
@@ -222,7 +224,8 @@ class TcpSocket(StreamSocket):
     def _close(self, error: int = 0) -> None:
         if self.state is SocketState.CLOSED:
             return
-        self.state, self.error = SocketState.CLOSED, error
+        self.state = SocketState.CLOSED
+        self.error = error
         self._outbox.clear()
         self._close_far_end()
         self._stack.release(self)
@@ -288,7 +291,9 @@ class TcpSocket(StreamSocket):
             listener._far_end.connection.send(b"c")
 
     def _establish(self) -> None:
-        self.state, self.was_connected, self._heard_ns = SocketState.CONNECTED, True, self._loop.now
+        self.state = SocketState.CONNECTED
+        self.was_connected = True
+        self._heard_ns = self._loop.now
         self._record(SENT | DELIVERED, -1, flags=SYN if self.target else SYN | ACK)
         self._update_watch()
         self._start_keepalive()
@@ -296,7 +301,8 @@ class TcpSocket(StreamSocket):
 
     def _record(self, event: int, position: int, data: bytes = b"", flags: int = ACK) -> None:
         """Add a segment of this socket to the recorded traffic, as the packet that a real network would have carried."""
-        log, peer = self._stack.log, self._peer
+        log = self._stack.log
+        peer = self._peer
         if log and peer._stack is not self._stack:
             addresses = socket.inet_aton(self._stack.address) + socket.inet_aton(peer._stack.address)
             packet = tcp_packet(addresses, (self.local.port, peer.local.port), position, self._received, flags, data)
@@ -322,7 +328,8 @@ class TcpSocket(StreamSocket):
         self._start_timer()
 
     def _send_segment(self, data: bytes) -> None:
-        position, route = self._sent, self._route
+        position = self._sent
+        route = self._route
         self._sent += len(data) or 1
         self._record(SENT, position, data)
         arrive = partial(self._peer._on_segment, position, data)

@@ -109,7 +109,8 @@ def emulate_rdtsc(program: TracedProgram, thread: TracedThread) -> bool:
 
     PR_SET_TSC makes these instructions fault; see prctl(2). The emulated counter is the monotonic clock, so it runs at 1 GHz.
     """
-    tracee, registers = thread.tracee, thread.tracee.registers
+    tracee = thread.tracee
+    registers = thread.tracee.registers
     tracee.load_registers()
     code = thread.process.memory.read(registers[RIP], len(x86_64.RDTSCP_INSTRUCTION))
     if code == x86_64.RDTSCP_INSTRUCTION:
@@ -127,7 +128,9 @@ def emulate_rdtsc(program: TracedProgram, thread: TracedThread) -> bool:
 
 def _restore_segv_action(thread: TracedThread) -> None:
     """Undo a side effect of the fault: if SIGSEGV was blocked, the kernel has unblocked it and removed its handler."""
-    process, tracee, bit = thread.process, thread.tracee, linux.signal_bit(linux.SIGSEGV)
+    process = thread.process
+    tracee = thread.tracee
+    bit = linux.signal_bit(linux.SIGSEGV)
     if process.segv_action and not linux.signal_sets(tracee.tid).caught & bit:
         process.memory.write(x86_64.SCRATCH_ADDRESS, process.segv_action)
         arguments = (linux.SIGSEGV, x86_64.SCRATCH_ADDRESS, 0, linux.SIGSET_SIZE)

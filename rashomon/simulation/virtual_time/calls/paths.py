@@ -109,7 +109,8 @@ def located_path(call: SystemCall, path: bytes, index: int = 0) -> bytes:
 
 def translate_paths(call: SystemCall) -> list[int]:
     """Return the call's arguments with real paths, or an empty list if the paths are real already."""
-    arguments, changed = list(call.arguments), False
+    arguments = list(call.arguments)
+    changed = False
     for slot, index in enumerate(_PATH_ARGUMENTS[call.number]):
         if arguments[index]:
             path = call.memory.read_path(arguments[index])
@@ -118,7 +119,8 @@ def translate_paths(call: SystemCall) -> list[int]:
             else:
                 real = located_path(call, path, index)
             if real != path:
-                arguments[index], changed = call.store_path(real, slot), True
+                arguments[index] = call.store_path(real, slot)
+                changed = True
     return arguments if changed else []
 
 

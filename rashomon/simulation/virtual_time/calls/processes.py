@@ -49,7 +49,8 @@ def _clone(call: SystemCall) -> WaitingResult:
     if flags & _CLONE_VFORK:
         # The kernel would block the caller until the child execs or ends. No signal interrupts this wait; see vfork(2).
         child.process.vfork_caller = call.thread
-        call.thread.wake_at_ns, call.thread.watched_files = NEVER, None
+        call.thread.wake_at_ns = NEVER
+        call.thread.watched_files = None
         while child.process.vfork_caller:
             yield
     call.tracee.finish_call()
@@ -59,7 +60,8 @@ def _clone(call: SystemCall) -> WaitingResult:
 def _adopt(call: SystemCall, flags: int) -> TracedThread:
     """Register the thread that the call has just created, and replace its real ID wherever the kernel has stored it."""
     program, process = call.program, call.process
-    tid, virtual_id = call.tracee.new_thread_id(), program.new_id()
+    tid = call.tracee.new_thread_id()
+    virtual_id = program.new_id()
     tracee = Tracee(call.tracee.tracer, process.pid if flags & _CLONE_THREAD else tid, tid)
     tracee.wait_for_stop()
     if not flags & _CLONE_THREAD:
@@ -104,7 +106,9 @@ def replace_program(call: SystemCall, arguments: list[int]) -> int | None:
         program.remove_thread(other)
     del program.threads[thread.virtual_id]
     program.threads[process.virtual_id] = thread
-    thread.virtual_id, thread.exit_futex, process.segv_action = process.virtual_id, 0, None
+    thread.virtual_id = process.virtual_id
+    thread.exit_futex = 0
+    process.segv_action = None
     process.go_monitor = None
     while process.posix_timers:
         program.scheduler.set_timer(process.posix_timers.popitem()[1], None)

@@ -125,7 +125,8 @@ def _has_default_action(process: TracedProcess, number: int) -> bool:
 
 def _kill(call: SystemCall) -> int:
     """Signal a process or a group. Processes outside the program do not exist for it."""
-    pid, number = call.int_argument(0), call.arguments[1]
+    pid = call.int_argument(0)
+    number = call.arguments[1]
     processes = call.program.processes.values()
     if pid == call.program.harness_id:
         return -errno.EPERM if int32(number) else 0

@@ -63,7 +63,8 @@ def _sched_yield(call: SystemCall) -> WaitingResult:
 
 
 def _clock_gettime(call: SystemCall) -> int:
-    clock_id, clock = call.int_argument(0), call.program.clock
+    clock_id = call.int_argument(0)
+    clock = call.program.clock
     if is_cpu_clock(clock_id):
         call.write_time(call.arguments[1], clock.read_cpu_time())
     elif clock_id in TIME_CLOCK_IDS:

@@ -73,7 +73,8 @@ def _interval_timer(call: SystemCall, which: int) -> ProgramTimer:
 
 
 def _alarm(call: SystemCall) -> int:
-    seconds, clock = call.arguments[0] & 0xFFFFFFFF, call.program.clock
+    seconds = call.arguments[0] & 0xFFFFFFFF
+    clock = call.program.clock
     timer = _interval_timer(call, _ITIMER_REAL)
     previous_seconds = max(1, (clock.remaining_ns(timer.deadline) + SECOND // 2) // SECOND) if timer.deadline else 0
     call.program.scheduler.set_timer(timer, clock.after(seconds * SECOND) if seconds else None)
@@ -93,7 +94,9 @@ def _getitimer(call: SystemCall) -> int:
 
 def _timer_create(call: SystemCall) -> int:
     clock_id, event_address, id_address, *_ = call.arguments
-    program, process, clock_id = call.program, call.process, int32(clock_id)
+    program = call.program
+    process = call.process
+    clock_id = int32(clock_id)
     timer_id = next(number for number in itertools.count() if number not in process.posix_timers)
     default_event = (timer_id, linux.SIGALRM, _SIGEV_SIGNAL, 0)
     value, number, method, tid = call.memory.unpack(_SIGEVENT, event_address) if event_address else default_event
@@ -137,7 +140,8 @@ def _timer_delete(call: SystemCall) -> int:
 
 
 def _timerfd_create(call: SystemCall) -> int:
-    clock_id, flags = call.int_argument(0), call.arguments[1]
+    clock_id = call.int_argument(0)
+    flags = call.arguments[1]
     if clock_id not in TIME_CLOCK_IDS:
         return -errno.EINVAL
     number = call.execute(0, flags, number=Syscall.EVENTFD2)  # TFD_NONBLOCK and TFD_CLOEXEC equal the flags of eventfd

@@ -151,7 +151,8 @@ def receive_datagram(call: SystemCall, file: DescriptorCopy, sender: Callable[[]
         return result
     address, size_address = call.arguments[4:6] if call.number == Syscall.RECVFROM else (0, 0)
     if call.number == Syscall.RECVMSG:
-        address, size_address = call.memory.unpack("Q", call.arguments[1])[0], call.arguments[1] + 8
+        address = call.memory.unpack("Q", call.arguments[1])[0]
+        size_address = call.arguments[1] + 8
     size = call.memory.unpack("I", size_address)[0] if address else 0  # the kernel overwrites it
     if (result := call.execute()) >= 0:
         name = sender()

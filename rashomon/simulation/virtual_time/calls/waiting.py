@@ -51,7 +51,8 @@ def wait_until(
     `files` maps descriptors to events of poll(2). Whoever makes `condition` true must wake the thread. `signal_mask` replaces
     the thread's mask during the wait, as in ppoll(2).
     """
-    thread, clock = call.thread, call.program.clock
+    thread = call.thread
+    clock = call.program.clock
     start_ns = clock.monotonic_ns
     first_check = True
     while True:
@@ -69,13 +70,15 @@ def wait_until(
             call.program.added_delay_ns += polling_delay_ns
         if end_ns + thread.added_delay_ns <= clock.monotonic_ns:
             return WaitEnd.TIMED_OUT
-        thread.wake_at_ns, thread.watched_files = end_ns + thread.added_delay_ns, watched
+        thread.wake_at_ns = end_ns + thread.added_delay_ns
+        thread.watched_files = watched
         yield
 
 
 def sleep_uninterrupted(call: SystemCall, duration_ns: int) -> Generator[None, None, None]:
     """Park the thread for a time that no signal shortens, as when it waits for a disk."""
-    thread, clock = call.thread, call.program.clock
+    thread = call.thread
+    clock = call.program.clock
     end_ns = clock.monotonic_ns + duration_ns
     while clock.monotonic_ns < end_ns:
         thread.sleep_until(end_ns)

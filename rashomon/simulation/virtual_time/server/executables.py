@@ -20,10 +20,12 @@ def _execve(call: SystemCall) -> int | None:
     if interpreter := _interpreter_of(paths.path_for_tracer(call, path)):
         real_interpreter = paths.located_path(call, interpreter[0])
         if (path, real_interpreter) != (call.memory.read_path(path_address), interpreter[0]):
-            path, arguments_address = real_interpreter, _store_script_arguments(call, interpreter)
+            path = real_interpreter
+            arguments_address = _store_script_arguments(call, interpreter)
     if path == call.memory.read_path(path_address):
         return processes.replace_program(call, [])
-    directory, root = bytes(Path(f"/proc/{call.tracee.tid}/cwd").readlink()), call.host.files.inodes.run_directory
+    directory = bytes(Path(f"/proc/{call.tracee.tid}/cwd").readlink())
+    root = call.host.files.inodes.run_directory
     if path.startswith(root) and (directory + b"/").startswith(root):
         path = os.path.relpath(path, directory)  # the kernel copies the path to the new stack
     return processes.replace_program(call, [call.store_path(path), arguments_address, environment_address])
@@ -46,7 +48,8 @@ def _store_script_arguments(call: SystemCall, interpreter: list[bytes]) -> int:
     given: list[int] = []
     while address and (pointer := call.memory.unpack("Q", address + 8 * len(given))[0]):
         given.append(pointer)
-    start, following = call.store_path(b"", slot=1), [path_address, *given[1:], 0]
+    start = call.store_path(b"", slot=1)
+    following = [path_address, *given[1:], 0]
     text_address = start + 8 * (len(interpreter) + len(following))
     pointers = [text_address, text_address + len(interpreter[0]) + 1][: len(interpreter)] + following
     return call.store_path(struct.pack(f"{len(pointers)}Q", *pointers) + b"\0".join(interpreter), slot=1)

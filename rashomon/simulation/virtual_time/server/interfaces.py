@@ -89,7 +89,8 @@ def own_address(call: SystemCall) -> bytes:
 
 def send(call: SystemCall) -> int:
     """Respond to a request. Only lists of links, addresses and routes can be requested."""
-    file, request = call.descriptor(0), b"".join(transfers.chunks(call))
+    file = call.descriptor(0)
+    request = b"".join(transfers.chunks(call))
     if file is None or len(request) < _HEADER.size:
         return -errno.EINVAL
     _, kind, flags, sequence, _ = _HEADER.unpack_from(request)
@@ -111,7 +112,8 @@ def send(call: SystemCall) -> int:
 
 def _entries(call: SystemCall, kind: int) -> Iterator[tuple[int, bytes]]:
     for interface in _interfaces(call):
-        name, is_loopback = interface.name + b"\0", interface.number == 1
+        name = interface.name + b"\0"
+        is_loopback = interface.number == 1
         if kind == _GET_LINK:  # `struct ifinfomsg`, with IFLA_ADDRESS, IFLA_IFNAME and IFLA_MTU
             head = struct.pack("2xHiII", interface.hardware_type, interface.number, interface.flags, 0)
             yield _NEW_LINK, head + _attributes({1: interface.hardware_address, 3: name, 4: struct.pack("I", _MTU)})
@@ -141,7 +143,9 @@ def receive(call: SystemCall) -> WaitingResult:
 
 def ioctl(call: SystemCall) -> int:
     """Handle the requests that `SOCKET_IOCTLS` selects."""
-    request, address, interfaces = call.arguments[1] & 0xFFFFFFFF, call.arguments[2], _interfaces(call)
+    request = call.arguments[1] & 0xFFFFFFFF
+    address = call.arguments[2]
+    interfaces = _interfaces(call)
     if request == _GET_LIST:
         size, buffer = call.memory.unpack("iQ", address)
         entries = [

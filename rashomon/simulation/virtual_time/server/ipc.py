@@ -41,7 +41,8 @@ def _get_segment(call: SystemCall) -> int:
 
 def _attach_segment(call: SystemCall) -> int:
     """Map shared anonymous memory, which forked children inherit. A second attachment could not share it."""
-    index, sizes = call.int_argument(0) - 1, call.host.segment_sizes
+    index = call.int_argument(0) - 1
+    sizes = call.host.segment_sizes
     if not 0 <= index < len(sizes):
         return -errno.EINVAL
     if not sizes[index]:

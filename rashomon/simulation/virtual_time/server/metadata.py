@@ -76,7 +76,8 @@ def _status_by_tracer(call: SystemCall) -> os.stat_result | None:
 
 
 def _stat(call: SystemCall) -> int:
-    address, inodes = call.arguments[2 if call.number == Syscall.NEWFSTATAT else 1], call.host.files.inodes
+    address = call.arguments[2 if call.number == Syscall.NEWFSTATAT else 1]
+    inodes = call.host.files.inodes
     if status := _status_by_tracer(call):
         device, inode, links, mode = status.st_dev, status.st_ino, status.st_nlink, status.st_mode
         special, size, changed_ns = status.st_rdev, status.st_size, status.st_mtime_ns
@@ -97,8 +98,10 @@ def _stat(call: SystemCall) -> int:
         if facts.changed_ns is not None or changed_ns >= inodes.began_ns or not stat.S_ISREG(mode):
             changed_ns = facts.changed_ns or _BEFORE_RUN_NS
     if stat.S_ISDIR(mode):
-        size, links = _BLOCK_BYTES, 1
-    owner, times = call.host.user_id, divmod(changed_ns, SECOND) * 3
+        size = _BLOCK_BYTES
+        links = 1
+    owner = call.host.user_id
+    times = divmod(changed_ns, SECOND) * 3
     sizes = size, _BLOCK_BYTES, (size + 511) // 512
     call.memory.write(address, _STAT.pack(1, number, links, mode, owner, owner, special, *sizes, *times))
     return 0
@@ -186,7 +189,8 @@ def _link(call: SystemCall) -> int | None:
 def _list_directory(call: SystemCall) -> int | None:
     """Return the entries in the order of their names. The offset of the open directory identifies the rest of a listing."""
     _, address, size, *_ = call.arguments
-    file, files = call.descriptor(0), call.host.files
+    file = call.descriptor(0)
+    files = call.host.files
     if file is None or not stat.S_ISDIR(os.fstat(file.descriptor).st_mode):
         return None
     try:

@@ -41,7 +41,8 @@ def generated_text(call: SystemCall, path: bytes) -> str | None:
 
 def _listeners(call: SystemCall) -> str:
     """Return /proc/net/tcp, in which scripts look whether a server listens. In /proc, all sockets have the inode 1."""
-    queues, user_id = "00000000:00000000 00:00000000 00000000", call.host.user_id
+    queues = "00000000:00000000 00:00000000 00000000"
+    user_id = call.host.user_id
     return (
         "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
         + "".join(

@@ -168,7 +168,8 @@ def _listen(call: SystemCall) -> int | None:
 def _connect(call: SystemCall) -> HandlerResult:
     if (found := find_socket(call)) is None:
         return unix_sockets.connect(call)
-    (file, sock), raw = found, _address_argument(call)
+    (file, sock) = found
+    raw = _address_argument(call)
     if isinstance(sock, DatagramSocket):
         if raw[:2] == bytes(2):  # AF_UNSPEC dissolves the association
             sock.disconnect()
@@ -191,7 +192,8 @@ def _connect(call: SystemCall) -> HandlerResult:
 
 def _renew(call: SystemCall, file: DescriptorCopy, failed: NetworkSocket) -> tuple[DescriptorCopy, NetworkSocket]:
     """Replace a socket that could not connect, and so has lost its far end. Linux allows another attempt."""
-    number, sock = call.int_argument(0), call.host.network.new_socket(True, failed.is_ipv6)
+    number = call.int_argument(0)
+    sock = call.host.network.new_socket(True, failed.is_ipv6)
     sock.options = failed.options
     temporary = _add_descriptor(call, sock, 0 if os.get_blocking(file.descriptor) else O_NONBLOCK)
     flags = O_CLOEXEC if call.execute(number, _F_GETFD, number=Syscall.FCNTL) else 0
@@ -270,7 +272,8 @@ def _shutdown(call: SystemCall) -> int | None:
 
 
 def _set_option(call: SystemCall) -> int | None:
-    option, size = (call.int_argument(1), call.int_argument(2)), call.int_argument(4)
+    option = (call.int_argument(1), call.int_argument(2))
+    size = call.int_argument(4)
     if option in _KERNEL_OPTIONS:
         return None
     if (found := find_socket(call)) is None:

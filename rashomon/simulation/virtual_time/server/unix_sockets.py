@@ -137,7 +137,8 @@ def get_option(call: SystemCall) -> int | None:
     if (result := call.execute(*call.arguments[:3], SCRATCH_ADDRESS, size_address)) < 0:
         return result
     (pid,) = call.memory.unpack("i", SCRATCH_ADDRESS)
-    user_id, virtual_id = call.host.user_id, call.program.virtual_ids_by_pid.get(pid, call.program.harness_id)
+    user_id = call.host.user_id
+    virtual_id = call.program.virtual_ids_by_pid.get(pid, call.program.harness_id)
     return write_sized(
         call, call.arguments[3], call.arguments[4], struct.pack(_CREDENTIALS, virtual_id, user_id, user_id)
     )
