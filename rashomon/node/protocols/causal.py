@@ -306,14 +306,11 @@ class Causal(RecordCountingProtocol):
             for key, update in list(self.waiting.items()):
                 if update.number <= self.vector[update.writer]:
                     del self.waiting[key]
-                elif self._is_ready(update):
+                elif self._is_next(update) and self._causes_are_here(update):
                     del self.waiting[key]
                     self._append({"type": "update", "update": update, "request": None})
                     self._install(update)
                     ready = True
-
-    def _is_ready(self, update: Update) -> bool:
-        return self._is_next(update) and self._causes_are_here(update)
 
     def _is_next(self, update: Update) -> bool:
         return update.number == self.vector[update.writer] + 1

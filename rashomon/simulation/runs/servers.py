@@ -59,7 +59,18 @@ class ServerRun(ReplayCheckedRun):
 
     @staticmethod
     def changed_inputs(directory: Path, spec: RunSpec) -> list[str]:
-        return changed_inputs(directory, spec)
+        """Return the paths, and the variables such as `$RUST_LOG`, that have changed since a run.
+
+        The list is empty if the run has no readable `inputs.json`.
+        """
+        saved = None
+        with suppress(OSError, ValueError, RecursionError):
+            if (directory / INPUTS_FILE).is_file():
+                saved = json.loads((directory / INPUTS_FILE).read_bytes())
+        if not isinstance(saved, dict):
+            return []
+        current = {name: _digest_file(name) for name in saved if not name.startswith("$")} | _digest_variables(spec)
+        return [name for name in {**saved, **current} if saved.get(name) != current.get(name)]
 
     def execute(self) -> None:
         show_phase(self.progress, "setting up")
@@ -147,21 +158,6 @@ def save_inputs(directory: Path, spec: RunSpec, used_paths: Iterable[str]) -> No
     sources = (path for path in sorted(paths) if not path.endswith(".pyc"))  # Python rewrites these by itself
     files = {path: digest for path in sources if (digest := _digest_file(path))}
     write_atomically(directory / INPUTS_FILE, json.dumps({**files, **_digest_variables(spec)}, indent=0) + "\n")
-
-
-def changed_inputs(directory: Path, spec: RunSpec) -> list[str]:
-    """Return the paths, and the variables such as `$RUST_LOG`, that have changed since a run.
-
-    The list is empty if the run has no readable `inputs.json`.
-    """
-    saved = None
-    with suppress(OSError, ValueError, RecursionError):
-        if (directory / INPUTS_FILE).is_file():
-            saved = json.loads((directory / INPUTS_FILE).read_bytes())
-    if not isinstance(saved, dict):
-        return []
-    current = {name: _digest_file(name) for name in saved if not name.startswith("$")} | _digest_variables(spec)
-    return [name for name in {**saved, **current} if saved.get(name) != current.get(name)]
 
 
 def _digest_file(path: str) -> str:

@@ -16,7 +16,7 @@ from rashomon.harness.report.narration.servers import MAX_LOG_LINES, focus_on_ke
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.simulation.generate.run import generate_run
 from rashomon.simulation.runs.ordering_from_simulation import adapt_to_cluster
-from rashomon.simulation.runs.servers import changed_inputs
+from rashomon.simulation.runs.servers import ServerRun
 from rashomon.simulation.simulator.run import simulate
 from tests.simulation.simulator.servers.test_runs import STORE, execute, in_turn, load, write_campaign
 from tests.support.snapshots import wording
@@ -89,7 +89,7 @@ def test_a_real_run_gets_a_rate_for_virtual_time(tmp_path: Path) -> None:
 @pytest.mark.parametrize("content", ["", "[1]", '{"/dev/zero": "0", "\\u0000": 1}'])
 def test_a_damaged_list_of_inputs_does_no_harm(tmp_path: Path, content: str) -> None:
     (tmp_path / "inputs.json").write_text(content)
-    assert ("/dev/zero" in changed_inputs(tmp_path, load(tmp_path))) == ("zero" in content)
+    assert ("/dev/zero" in ServerRun.changed_inputs(tmp_path, load(tmp_path))) == ("zero" in content)
 
 
 @pytest.mark.slow
