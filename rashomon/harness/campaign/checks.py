@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Protocol
 
 from rashomon.harness.checkers import CHECKERS
@@ -163,7 +164,7 @@ def run_checkers(
     if (blocked := interference_result(history, STAYED_INSIDE)) is not None:
         return [blocked]
     chosen = [checker for checker in checkers if not isinstance(checker, Conditions)]
-    results = under_both_readings(history, lambda reading: _check_reading(chosen, reading, options, excuses))
+    results = under_both_readings(history, chosen, partial(_check_reading, options=options, excuses=excuses))
     has_violation = any(result.verdict == "violation" for result in results)
     if has_violation and (interrupted := interference_result(history, CALLS_WORKED)) is not None:
         return [interrupted]

@@ -15,6 +15,7 @@ from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run import conditions
 from rashomon.harness.checkers.run.readings import under_both_readings
+from rashomon.harness.checkers.staleness import Staleness
 from rashomon.harness.history.operations import pair_events
 
 QUEUED = {"text": '200 {"queued": true}', "status": 200, "like": {"queued": True}, "read_as": "acknowledged"}
@@ -100,7 +101,7 @@ def violation(*anomalies, checker="linearizable", operations=(), **fields):
 
 def combine(presumed, cautious, history=DOUBTFUL):
     """Return what counts if the checkers have these results under the first and the second reading."""
-    return under_both_readings(history, lambda reading: presumed if reading is history else cautious)
+    return under_both_readings(history, [], lambda _, reading: presumed if reading is history else cautious)
 
 
 def is_question(result):
@@ -109,7 +110,7 @@ def is_question(result):
 
 def second_reading(history):
     readings = []
-    under_both_readings(history, lambda reading: readings.append(reading) or [VALID])
+    under_both_readings(history, [], lambda _, reading: readings.append(reading) or [VALID])
     return readings[-1]
 
 
@@ -187,3 +188,9 @@ def test_two_forms_are_quoted_in_the_order_of_their_use_in_proofs_and_their_freq
     assert combine([violation("stale read", operations=proof)], [VALID], history)[-1].sentence == snapshot(
         'a possible stale read would rest on responses that the description does not list. A replica responded `200 {"queued": true}` to a write. If that means a success, add `{status: 200, like: {queued: true}}` to the list `acknowledged` of `write`. Otherwise add it to its list `refused`. A replica responded `409 changed` to a cas. If that means a mismatch, add `{status: 409, like: changed}` to the list `mismatch` of `cas`. Otherwise add it to its list `refused`. history.jsonl has 1 more form, under `new_response`'
     )
+
+
+def test_the_second_reading_inherits_no_finding_of_the_first():
+    history = history_of(("write", "x", 1), ("write", "x", 2, QUEUED), ("read", "x", 1))
+    result, keys = check(history, [Staleness], staleness_limit_ms=0)
+    assert (result.verdict, result.unmet, keys) == ("unknown", conditions.RESPONSES_UNDERSTOOD, [])

@@ -7,9 +7,11 @@ finding counts only if it holds under both readings, and so does `valid`.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
+from copy import deepcopy
 from dataclasses import replace
 from typing import Any
 
+from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.guarantees import guarantee_of
 from rashomon.harness.checkers.result import CheckResult, Finding, worst
 from rashomon.harness.checkers.run.conditions import RESPONSES_UNDERSTOOD, Conditions
@@ -25,17 +27,20 @@ _MEANINGS = {"acknowledged": "a success", "missing": "that the key does not exis
 
 
 def under_both_readings(
-    history: Sequence[Event], check: Callable[[Sequence[Event]], list[CheckResult]]
+    history: Sequence[Event],
+    checkers: Sequence[Checker],
+    check: Callable[[Sequence[Checker], Sequence[Event]], list[CheckResult]],
 ) -> list[CheckResult]:
     """Return the results of `check` that do not depend on the meaning of a new response."""
-    presumed = check(history)
     doubtful = [event for event in history if NEW_RESPONSE in event]
-    verdict = worst(result.verdict for result in presumed)
     if not doubtful:
-        return presumed
+        return check(checkers, history)
+    unused = deepcopy(checkers)  # a checker may keep its findings
+    presumed = check(checkers, history)
+    verdict = worst(result.verdict for result in presumed)
     # The findings of `Conditions` were recorded under the first reading, in which other findings may hide them.
     violated = {Conditions.name, *(result.checker for result in presumed if result.verdict == "violation")}
-    cautious = check([_with_unknown_outcome(event, doubtful) for event in history])
+    cautious = check(unused, [_with_unknown_outcome(event, doubtful) for event in history])
     if verdict == "valid" and all(result.verdict == "valid" for result in cautious):
         return presumed
     if verdict == "unknown":
