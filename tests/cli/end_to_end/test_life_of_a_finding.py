@@ -125,7 +125,7 @@ def test_a_bug_is_found_accepted_and_fixed_and_then_guards_pull_requests(tmp_pat
     assert "Reason: Ticket 17." in project.night(runs=2, code=0)
 
     project.set("FORGETS_DELETES", True)
-    assert re.search(r"new: finding \d, [^:]*resurrected key", project.night(runs=2, code=1))
+    assert re.findall(r"new: finding \d+, ([^:\n]*)", project.night(runs=2, code=1)) == ["resurrected key"]
 
     project.set("FORGETS_DELETES", False)
     (project.root / "store.yaml").write_text(DESCRIPTION)

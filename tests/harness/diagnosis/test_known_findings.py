@@ -23,15 +23,17 @@ from rashomon.harness.checkers.run.conditions import (
     condition_event,
     decide,
 )
+from rashomon.harness.checkers.run.final_reads import LAST_ROUND, STOPPED_WAITING
 from rashomon.harness.diagnosis.acceptance.entries import summarize_accepted
 from rashomon.harness.diagnosis.acceptance.known_findings import KnownFindings
 from rashomon.harness.diagnosis.facts import map_findings
 from rashomon.harness.diagnosis.record import RunEvidence, diagnose
 from rashomon.harness.diagnosis.symptoms import covers
 from rashomon.harness.errors import BadInput
+from rashomon.harness.history.events import FINAL_READS
 from rashomon.harness.runs.run import _Run
 from rashomon.harness.spec.accept import Symptom
-from tests.harness.diagnosis.test_acceptance import case_of, kill, nanoseconds, read, statuses, write
+from tests.harness.diagnosis.test_acceptance import case_of, kill, nanoseconds, operation, read, statuses, write
 from tests.support.search_runs import STORE
 
 LOSS = {"guarantee": "writes are kept", "anomaly": "lost write", "workload": "register", "faults": ["network"]}
@@ -142,6 +144,23 @@ def test_more_accepted_findings_than_a_checker_reports_hide_no_other_key():
     limit = {"checks": {"checkers": ["staleness"], "staleness_limit_ms": 1}}
     assert check(STALE, KILL, *accepted, RECOVERED, **limit)[0] == "valid"
     assert check(STALE, KILL, *accepted, power_loss, stale_read(15.5, "z"), RECOVERED, **limit)[0] == "violation"
+
+
+@pytest.mark.parametrize(("end", "anomaly"), [(LAST_ROUND, "resurrected key"), (STOPPED_WAITING, "missing delete")])
+def test_an_accepted_loss_is_no_part_of_a_second_bug(end, anomaly):
+    def read_twice(at, result, key):
+        return [*read(at, result, key=key), *read(at + 1, result, key=key)]
+
+    deleted = [*write(1, 1, key="y"), *operation(1.5, "delete", key="y"), *read_twice(21, 1, "y")]
+    lost = [*write(1.1, 1), *read_twice(21.1, None, "x")]
+    overwritten = [*write(1.2, 1, key="z"), *read(5, None, key="z"), *write(6, 2, key="z"), *read_twice(21.2, 2, "z")]
+    notes = [("note", FINAL_READS), (LAST_ROUND, "still missing"), (end, "still missing")]
+    final_reads = [
+        {"type": "info", "process": "harness", "f": f, "value": value, "time": nanoseconds(20)} for f, value in notes
+    ]
+    unseen = condition(DATA_SEEN_AGAIN, Finding("", "lost write", "x is lost", "x"))
+    parts = KILL, deleted, lost, overwritten, final_reads, unseen, condition(CAUGHT_UP)
+    assert check({**LOSS, "faults": ["crash"]}, *parts)[:2] == ("violation", {anomaly})
 
 
 def test_an_accepted_finding_does_not_stand_in_for_the_conditions_of_valid():

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.diagnosis import AcceptedDamage, Behavior
 from rashomon.harness.checkers.guarantees import DATA_GUARANTEES
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.checkers.run.conditions import Conditions, condition_event
+from rashomon.harness.checkers.run.conditions import WAITED_FOR_DATA, Conditions, condition_event
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.diagnosis.acceptance.entries import FINDING, covering_entry
 from rashomon.harness.diagnosis.acceptance.run import RunAcceptance, Statuses
@@ -57,7 +57,7 @@ class KnownFindings(RunAcceptance):
                 self._omitted_keys |= keys
             elif by_name := {result.checker: result for result in settled if result.checker != Conditions.name}:
                 self._settled |= by_name
-            elif len(settled) == len(violations) == 1:
+            elif settled and all(result.verdict != "violation" for result in remaining):
                 history = _with_condition_met(history, violations[0].unmet)
             else:
                 return remaining
@@ -94,8 +94,13 @@ class KnownFindings(RunAcceptance):
         known = [finding for finding in findings if finding not in effects and self._accept_known(finding)]
         damage = [finding for finding in findings if finding not in effects and _damages_data(finding)]
         self._damaged_keys.update(finding.key for finding in damage if finding in known)
-        if self._damaged_keys and all(finding in known for finding in damage):
-            known += effects
+        if self._damaged_keys:
+            # If there is new damage too, that damage fails the run, and only the effects on its own keys belong to it.
+            new_keys = {finding.key for finding in damage if finding not in known}
+            if new_keys:
+                unconfirmed = (result for result in results if result.unmet == WAITED_FOR_DATA)
+                effects += (finding for result in unconfirmed for finding in filter(self._is_effect, result.findings))
+            known += [finding for finding in effects if finding.key not in new_keys]
         return [_without(result, known) for result in results]
 
     def _is_effect(self, finding: Finding) -> bool:
