@@ -38,7 +38,7 @@ from rashomon.harness.systems.start_lines.env_file import ENV_FILE, read_env_fil
 from rashomon.harness.text import join_names
 from rashomon.secrets.names import RANDOM_WORD
 from rashomon.secrets.redact import learn_secrets, redact_known
-from rashomon.secrets.set_up import CONFIGURATION, existing_files, learn_data, learn_description
+from rashomon.secrets.set_up import CONFIGURATION, existing_files, learn_data, learn_description, may_hold_key
 from rashomon.secrets.text import HIDDEN
 
 _MAX_SHOWN_BYTES = 16 * 1024
@@ -114,7 +114,7 @@ def _shown_or_withheld(name: str, path: Path, content: str, description: str) ->
         return NamedFile(name, "", "it is too long", shareable)
     shown = "\n".join(_shown_line(name, line, description) for line in redact_known(settings).splitlines())
     if shareable or shown == settings:
-        return NamedFile(name, shown, shareable=path)
+        return NamedFile(name, shown, shareable=None if may_hold_key(path) else path)  # a copy has the comments too
     return NamedFile(name, why_withheld=_MAY_HOLD_CREDENTIAL)
 
 

@@ -99,3 +99,9 @@ def test_a_file_with_only_a_version_is_no_key_file(tmp_path, content, shown):
     secrets = Secrets()
     read_named_files({"version": "cat VERSION"}, tmp_path, "", [], secrets)
     assert secrets.hide(content) == shown
+
+
+def test_a_configuration_with_a_key_in_a_comment_is_shown_but_not_copied(tmp_path):
+    (tmp_path / "a.conf").write_text("port 1\n# ring 7f3a9c0e5b1d4a6f8e2c\n")
+    (file,) = read_named_files("server a.conf", tmp_path, "", [], Secrets())
+    assert (file.text, file.shareable) == ("port 1", None)
