@@ -84,7 +84,7 @@ def print_crash_evidence(out: Console, finding: Finding, run_directory: Path, in
     problems = [remark for files in crash.kept if not files.path for remark in files.remarks]
     for sentence in (*crash.states, *problems[:1]):
         print_line(out, sentence, indent=indent)
-    if paths:
+    if paths and paths[0].exists():  # the copy of a run in a search lacks them
         print_plain(out, f"{indent}files before the restart: {paths[0]}")
 
 

@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.cli.output.story import print_crash_evidence
+from rashomon.cli.output.terminal import console
 from rashomon.harness.checkers.result import CheckResult, Finding, KeptFiles, MessageExplanation, ReplicaExit
 from rashomon.harness.clusters.disks import restart_files
 from rashomon.harness.diagnosis.crash_evidence import with_crash_evidence
@@ -227,3 +229,11 @@ def test_the_names_of_a_replica_s_files_are_only_inside_the_archive(replica):
     (kept,) = replica.evidence().kept
     assert sorted(path.name for path in replica.run.iterdir()) == ["crashes.tar.gz", "n1"]
     assert (replica.unpacked(kept) / "localhost:8000.state").read_text() == "state"
+
+
+def test_the_path_of_the_files_is_printed_only_if_they_exist(replica, capsys):
+    replica.kill(b"1")
+    finding = replace(CRASH, crash=replica.evidence())
+    for run in (replica.run, replica.run / "copy"):
+        print_crash_evidence(console(), finding, run, "")
+    assert capsys.readouterr().out == f"files before the restart: {replica.run}/crashes.tar.gz\n"
