@@ -170,7 +170,7 @@ class PhasesWithoutIdleTime(Phases):
             return False
         if reads:
             activity = self.clients.activity
-            replicas = [replica for replica in self.clients.present_replicas if activity.has_served(replica, healed)]
+            replicas = [replica for replica in self.clients.present_replicas if activity.has_served(replica)]
             reads.read_back(activity.keys_changed_before([*self._stage_times, healed], _KEYS_PER_STAGE), replicas)
             self._wait(lambda: reads.has_passed and not reads.unread, _READ_BACK_SECONDS)
         self._stage_times.clear()

@@ -247,19 +247,25 @@ class Plan:
             own = []
             if self.subject.require and len(runs) % LIMITS_EVERY == 0:
                 own.append(self.with_limits(workloads[turn], len(runs) // LIMITS_EVERY, rng))
-            variant: Variant = "opening" if number == 0 and can_fail_over else "short"
+            variant: Variant = "opening" if name in self._first_patterns and can_fail_over else "short"
             possible = self._possible_runs([*workloads[turn:], *workloads[:turn]], name, variant, rng)
             has_maintenance = pattern.has_crashes and not is_opening
             own += (self._with_maintenance(run) if has_maintenance else run for run in islice(possible, 1))
             runs += (run._replace(is_opening=is_opening) for run in own)
         return runs
 
+    @property
+    def _first_patterns(self) -> list[str]:
+        """The pattern with which a search begins, if there is any. It has a single fault without a fixed schedule."""
+        plain = [name for name in self.pattern_names if self.pattern_of(name).once_for_seconds is None]
+        return (plain or self.pattern_names)[:1]
+
     def _opening(self) -> list[str]:
         """Return the first patterns in order."""
         kinds = self._patterns_for_other_kinds()
         kinds.sort(key=lambda name: any(map(leaves_trace, self._patterns[name].faults)))  # it ends its run
-        promotion = [name for name in self.pattern_names[1:] if name in PROMOTIONS][:1]
-        first = [*promotion, *self.subject.mild_patterns, *self.pattern_names[:1], *kinds]
+        promotion = [name for name in self.pattern_names if name in PROMOTIONS][:1]
+        first = [*promotion, *self.subject.mild_patterns, *self._first_patterns, *kinds]
         names = dict.fromkeys((*first, *self._late_takeovers, *self._router_patterns))
         return [name for name in names if name in self.pattern_names]
 
@@ -276,7 +282,7 @@ class Plan:
 
     def _patterns_for_other_kinds(self) -> list[str]:
         """Return a short pattern for each kind of fault that neither the first pattern nor those of the services have."""
-        first = [*self.pattern_names[:1], *service_patterns(self.used_services)]
+        first = [*self._first_patterns, *service_patterns(self.used_services)]
         covered = {kind for name in first if name in self.pattern_names for kind in self.kinds_of(name)}
         chosen = []
         for name in (*(name for name in FIRST_OF_THEIR_KIND if name in self.pattern_names), *self.pattern_names):

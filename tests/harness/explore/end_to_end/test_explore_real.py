@@ -20,6 +20,8 @@ from tests.support.waiting import wait_for
 from tests.support.wired import require_disk_errors, require_networks
 
 pytestmark = pytest.mark.long
+ONLY_KILLS = {"faults": {"kill": {"target": "one"}}, "explore": {"triggers": {}}}
+"""The test of values follows the two patterns that need no values, and one repetition of their finding."""
 
 
 def prepare(directory, description, seconds):
@@ -90,8 +92,8 @@ def test_values_that_the_healthy_system_changes_are_left_out(tmp_path):
     (tmp_path / "server.py").write_text(rounding.replace('Length"])))', 'Length"])).decode())'))
     trial, command = prepare(tmp_path, f"run: exec python3 $HERE/server.py 0.0.0.0 8000\n{HTTP}", 5)
     campaign = json.loads((tmp_path / "plan.yaml").read_text())
-    (tmp_path / "plan.yaml").write_text(json.dumps({**campaign, "faults": "kill"}))
-    _, output = trial.run(*command, "--runs", "2")
+    (tmp_path / "plan.yaml").write_text(json.dumps({**campaign, **ONLY_KILLS}))
+    _, output = trial.run(*command, "--runs", "4", "--jobs", "1")
     assert snapshot("left out: large integers (no replica returned them unchanged)") in wording(output)
     assert snapshot("accepted: Unicode, strings of 1, 8 and 64 KiB") in wording(output)
     assert not any("value from nowhere" in run["anomalies"] for run in state_of(trial)["runs"])
@@ -116,7 +118,7 @@ def test_a_crash_in_the_test_of_values_is_a_finding(tmp_path):
     (tmp_path / "server.py").write_text(SERVER.read_text().replace("json.loads(", fragile))
     trial, command = prepare(tmp_path, f"run: exec python3 $HERE/server.py 0.0.0.0 8000\n{HTTP}", 5)
     campaign = json.loads((tmp_path / "plan.yaml").read_text())
-    (tmp_path / "plan.yaml").write_text(json.dumps({**campaign, "faults": "kill"}))
-    code, output = trial.run(*command, "--runs", "2")
+    (tmp_path / "plan.yaml").write_text(json.dumps({**campaign, **ONLY_KILLS}))
+    code, output = trial.run(*command, "--runs", "4", "--jobs", "1")
     assert code == 1, output
     assert [CRASHED] in [run["anomalies"] for run in state_of(trial)["runs"]], output
