@@ -29,9 +29,9 @@ from tests.harness.explore.test_real_search import (  # noqa: F401
     random_choices,
     search_of,
 )
-from tests.support.search_runs import subjects_of
+from tests.support.search_runs import no_required_kinds, subjects_of  # noqa: F401
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_required_kinds")]
 
 CAMPAIGN = "systems: mine.yaml\nworkloads: register\nfaults: {%s}\n"
 
