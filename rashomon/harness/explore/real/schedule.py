@@ -117,8 +117,10 @@ class Scheduler:
                 ScheduleRow(repeats.of_worst_finding, every=4),
                 # A short search would otherwise never meet the situations that only the generator creates.
                 ScheduleRow(partial(patterns.trials, running), when=knows_workloads and is_turn_of_random),
-                ScheduleRow(patterns.with_known_values, when=knows_workloads),
-                ScheduleRow(lambda: chain(patterns.value_tests(), patterns.with_ballast()), when=knows_workloads),
+                ScheduleRow(
+                    lambda: chain(patterns.with_known_values(), patterns.value_tests(), patterns.with_ballast()),
+                    when=knows_workloads,
+                ),
             ],
             LAST_PHASE: [
                 ScheduleRow(lambda: chain(repeats.trials(), repeats.of_worst_finding())),
