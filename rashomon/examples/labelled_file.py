@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from rashomon.examples.command_servers import join_arguments
+from rashomon.examples.commands import join_arguments
 from rashomon.examples.credentials import Credentials
 from rashomon.examples.example import CommandExample
 from rashomon.examples.lines import Candidate, LabelledLines, request_of

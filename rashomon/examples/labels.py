@@ -12,8 +12,7 @@ from typing import NamedTuple
 
 from pydantic import ValidationError
 
-from rashomon.examples.command_servers import with_one_server
-from rashomon.examples.commands import CommandReader, joined_lines, typed_in
+from rashomon.examples.commands import CommandReader, joined_lines, typed_in, with_one_server
 from rashomon.examples.curl import ASSIGNMENT, FoundExamples
 from rashomon.examples.curl_options import MAX_COMMAND_LENGTH, CurlCommand, LeftOut
 from rashomon.examples.example import ARGUMENT, CommandExample, Example

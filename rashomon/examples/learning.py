@@ -10,7 +10,6 @@ from typing import Any
 
 from rashomon.examples.changes import LearnedChanges, learn_changes
 from rashomon.examples.command_sender import ClosedPort, CommandExampleSender
-from rashomon.examples.creation import complete_write
 from rashomon.examples.credentials import Credentials
 from rashomon.examples.example import CommandExample
 from rashomon.examples.fault_trials import FaultTrials
@@ -20,7 +19,7 @@ from rashomon.examples.key_probe import KeyProbe
 from rashomon.examples.labelled_file import LabelledRequest, best_guesses, format_file
 from rashomon.examples.lines import Candidate, LabelledLines, request_of
 from rashomon.examples.queues import DELIVERY_LINE, as_queue
-from rashomon.examples.requests_search import RequestSearch
+from rashomon.examples.requests_search import RequestSearch, complete_write
 from rashomon.examples.responses import FaultResponses, ResponseMeanings, survey_until_settled
 from rashomon.examples.roles import LearnedRole, RoleSearch
 from rashomon.examples.sender import ExampleSender

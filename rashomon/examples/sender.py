@@ -13,13 +13,13 @@ from typing import Any, NamedTuple
 from rashomon.examples.forms import LearnedOperation, StoreForms
 from rashomon.examples.kept_cluster import KeptCluster, keep
 from rashomon.examples.lines import Candidate, LabelledLines, request_of
-from rashomon.examples.progress import Progress
 from rashomon.faults import timing
 from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link, Mode, all_links
-from rashomon.faults.parallel import in_parallel
+from rashomon.faults.parallel import in_parallel, periodically
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.networks.namespaces import Namespaces
+from rashomon.harness.clusters.waiting import WaitNotices
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems import setup_requests
 from rashomon.harness.systems.client import RequestId
@@ -41,6 +41,9 @@ _READ_POLL_SECONDS = 0.05
 _MAX_LIMIT_SECONDS = 120.0
 _LIMIT_PER_START = 1.5
 """A store's timeouts and start-up work also delay its first write, so that write indicates the time for later events."""
+
+
+_POLL_SECONDS = 0.5
 
 
 class Attempt(NamedTuple):
@@ -385,3 +388,19 @@ class Timings:
     def visibility_limit(self, usual_seconds: float) -> float:
         """Return the limit for a write to become visible, given the limit for a fast store."""
         return max(usual_seconds, 2 * self.visibility_seconds)
+
+
+# Says what `init` is waiting for, also without a terminal.
+
+
+@dataclass
+class Progress:
+    activity: str = "starting the cluster"
+
+    def begin(self, activity: str) -> None:
+        self.activity = activity
+
+    def shown(self) -> AbstractContextManager[None]:
+        """Within the block, print the current activity at intervals. A thread does so, because any call may take long."""
+        notices = WaitNotices()
+        return periodically(lambda: notices.report(lambda: self.activity), _POLL_SECONDS, "progress")

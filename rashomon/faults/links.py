@@ -21,13 +21,13 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.directions import affected_streams, data_streams, stream_details
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.link_ends import ONLY_CLIENT_LINKS, LinkEnds, ends_problem, links_between_ends
-from rashomon.faults.ping_prediction import ping_bytes
 from rashomon.faults.probing import (
     PING_TIMEOUT_SECONDS,
     ExpectedPing,
     expect_failure,
     measure_healed_links,
     measure_links,
+    ping_bytes,
 )
 from rashomon.faults.services import NO_SERVICES, ServiceMap, every_link, services_of
 from rashomon.faults.targets import (

@@ -51,9 +51,9 @@ from rashomon.start_files.whole_clusters import (
 )
 from rashomon.start_lines.data_paths import ChangedPaths
 from rashomon.start_lines.executables.neighbors import SOCKET_USE, ReplicaUsage
+from rashomon.start_lines.host import OfflineStarts
 from rashomon.start_lines.network import SharedLocalhost
 from rashomon.start_lines.order import RETRY_SECONDS
-from rashomon.start_lines.repeated_starts import OfflineStarts
 from rashomon.start_lines.steps import HeldReplica, Neighbors
 
 LINE_SECONDS = 30.0

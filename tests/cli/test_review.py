@@ -14,8 +14,7 @@ from rashomon.cli import check_client
 from rashomon.cli.main import main
 from rashomon.cli.new_system import retrial
 from rashomon.cli.new_system.review import review_rows
-from rashomon.examples.operation_trial import HealthyCluster
-from rashomon.examples.restart_trial import RestartReport
+from rashomon.examples.restart_trial import HealthyCluster, RestartReport
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_UNKNOWN
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.measured import Measured

@@ -6,7 +6,7 @@ import asyncio
 import socket
 
 from rashomon.faults.proxy import connection
-from rashomon.faults.proxy.proxy import Proxy
+from rashomon.faults.proxy.table import Proxy
 
 
 def test_no_socket_of_a_connection_waits_for_acknowledgements() -> None:

@@ -16,8 +16,8 @@ import pytest
 
 from rashomon.faults.proxy.address import split_address
 from rashomon.faults.proxy.connection import ClientSocket, Connection
-from rashomon.faults.proxy.proxy import Proxy
 from rashomon.faults.proxy.stream import BUFFER_BYTES, ByteCounters
+from rashomon.faults.proxy.table import Proxy
 from rashomon.faults.proxy.toxics import StreamName
 from tests.support.ports import free_port
 from tests.support.proxy import (
@@ -156,7 +156,7 @@ class TestLimits:
     def test_connections_beyond_the_limit_are_closed_at_once(
         self, monkeypatch: pytest.MonkeyPatch, listener: socket.socket
     ) -> None:
-        monkeypatch.setattr("rashomon.faults.proxy.proxy.MAX_CONNECTIONS", 1)
+        monkeypatch.setattr("rashomon.faults.proxy.table.MAX_CONNECTIONS", 1)
 
         async def scenario() -> None:
             proxy = Proxy("limited", "127.0.0.1:0", address_of(listener), seed=1)

@@ -23,8 +23,7 @@ from rashomon.harness.workloads.workload import Workload
 from rashomon.secrets.redact import redact
 
 if TYPE_CHECKING:
-    from rashomon.examples.operation_trial import HealthyCluster
-    from rashomon.examples.restart_trial import RestartReport
+    from rashomon.examples.restart_trial import HealthyCluster, RestartReport
 
 _MAX_VALUE_CHARACTERS = 48
 

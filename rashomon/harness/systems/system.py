@@ -20,6 +20,7 @@ import copy
 import http.client
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any, ClassVar, Literal, Self
 
@@ -33,7 +34,6 @@ from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.http.description import HttpDescription
-from rashomon.harness.systems.http.ping import http_ping as http_ping
 from rashomon.harness.systems.interception import Interception
 from rashomon.harness.systems.maintenance_task import MaintenanceTask
 from rashomon.harness.systems.place import PING_SECONDS, ClockOffset, Connect, RunClients
@@ -502,3 +502,16 @@ class System(ABC):
         so that later commands such as `rashomon exec` can use it.
         """
         return {}
+
+
+# The default health check of a replica.
+
+
+def http_ping(address: str, path: str, timeout_seconds: float) -> None:
+    """Send `GET path` over a new connection, and accept any status. Raises `OSError` or `HTTPException` if there is no
+    response.
+    """
+    # Uses the standard library's client, because its errors distinguish a refused connection from a broken connection.
+    with closing(http.client.HTTPConnection(address, timeout=timeout_seconds)) as connection:
+        connection.request("GET", path, headers={"Connection": "close"})
+        connection.getresponse().read()

@@ -29,7 +29,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.spec.run import RunSpec
-from rashomon.home.explorations import read_exploration
+from rashomon.home.catalog import read_exploration
 from rashomon.simulation.explore.exploration import Exploration
 from rashomon.simulation.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from tests.support.search_runs import subjects_of

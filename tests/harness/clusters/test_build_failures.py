@@ -9,7 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker import compose
-from rashomon.harness.clusters.hosts.docker.build_failures import BuildError, is_failed_build
+from rashomon.harness.clusters.hosts.docker.compose import BuildError, is_failed_build
 from rashomon.harness.clusters.hosts.docker.generated_file import GeneratedFile
 from rashomon.harness.systems.compose.file import ComposeFile
 

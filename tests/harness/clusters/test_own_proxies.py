@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 import requests
 
-from rashomon.harness.clusters.networks.own_proxies import OwnProxies
+from rashomon.harness.clusters.networks.between_containers import OwnProxies
 from tests.support.ports import free_port
 from tests.support.proxy import ProxyProcess
 

@@ -11,8 +11,7 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.clusters.disks import survey
-from rashomon.harness.clusters.disks.survey import Loss
-from rashomon.harness.clusters.disks.value_scan import ValueScan
+from rashomon.harness.clusters.disks.survey import Loss, ValueScan
 
 VALUES = [str(1_000_001 + number) for number in range(20)]
 

@@ -16,7 +16,7 @@ from rashomon.harness.explore.real.earlier_formats import read_state
 from rashomon.harness.explore.real.folding import RECENT_RUNS
 from rashomon.harness.explore.real.resume import STATE, find_resumption, new_state
 from rashomon.harness.explore.real.subject import WITHOUT_MODEL
-from rashomon.home.explorations import read_exploration
+from rashomon.home.catalog import read_exploration
 from tests.support.search_runs import KILL_ALL, STORE, capable_machine, choice_of, subject_of  # noqa: F401
 
 ENTRY = {

@@ -13,14 +13,13 @@ from inline_snapshot import snapshot
 
 from rashomon.cli.main import main
 from rashomon.harness.history.events import WORK_OVER, harness_event
-from rashomon.harness.report.comparison.outcomes import compare_outcomes, read_completed_operations
 from rashomon.harness.report.comparison.page import (
     ComparedStep,
     align,
     compare_runs,
     comparison_page,
 )
-from rashomon.harness.report.comparison.run import read_compared_run
+from rashomon.harness.report.comparison.run import compare_outcomes, read_compared_run, read_completed_operations
 from rashomon.harness.report.narration.narrator import Line
 from tests.support.snapshots import wording
 

@@ -14,8 +14,8 @@ from click.testing import CliRunner
 from rashomon.cli import explore_simulated as command
 from rashomon.cli.main import main
 from rashomon.harness.explore.saved_searches import read_searches
+from rashomon.home.catalog import read_exploration
 from rashomon.home.entry import ResultEntry
-from rashomon.home.explorations import read_exploration
 from rashomon.home.findings import FindingTracker
 from rashomon.simulation.explore.exploration import Exploration
 from rashomon.simulation.explore.resume import MAX_REGRESSION_SEEDS

@@ -23,8 +23,7 @@ from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
-from rashomon.harness.clusters.hosts.docker.build_failures import BuildError
-from rashomon.harness.clusters.hosts.docker.compose import run_compose
+from rashomon.harness.clusters.hosts.docker.compose import BuildError, run_compose
 from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed
 from rashomon.harness.clusters.hosts.docker.directory_copies import copy_directory
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log

@@ -24,8 +24,14 @@ from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
 
-from rashomon.harness.report.comparison.outcomes import ComparedOperation, OutcomeComparison, compare_outcomes
-from rashomon.harness.report.comparison.run import ComparedRun, column_titles, different_settings
+from rashomon.harness.report.comparison.run import (
+    ComparedOperation,
+    ComparedRun,
+    OutcomeComparison,
+    column_titles,
+    compare_outcomes,
+    different_settings,
+)
 from rashomon.harness.report.index import report_link
 from rashomon.harness.report.narration.narrator import Line, Narrator
 from rashomon.harness.report.render import policy, render, style

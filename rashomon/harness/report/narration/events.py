@@ -19,12 +19,16 @@ from rashomon.harness.history.deliveries import CLIENT, Delivery, follow_message
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.narration.narrator import REPLICA_PHRASES, Fields, Line, Narrator
-from rashomon.harness.report.narration.relevance import HEALING_STEPS, is_replica_event, without_start_logs
 from rashomon.harness.report.text import as_integer
 from rashomon.harness.spec.run import ScenarioSpec
+from rashomon.node.protocol import Protocol
 
 _MAX_FINDINGS = 3
 _PROCESS_STATES = {"kill": "down", "die": "down", "wipe": "down", "start": "up", "pause": "paused", "resume": "up"}
+
+
+HEALING_STEPS = {"kill": "start", "wipe": "start", "pause": "resume"}
+"""For each fault that acts on a replica's process, the kind of trace step that follows when the fault is healed."""
 
 
 @dataclass
@@ -296,3 +300,34 @@ def _is_relevant(fault: RecordedInjection, events: Sequence[StoryEvent], message
         for event in events
         if event.line.replica in replicas or (event.delivery is not None and event.delivery.peer in replicas)
     )
+
+
+# Rules for selecting trace steps, shared by the overview, the step-by-step description and the story.
+
+
+def is_replica_event(step: Fields) -> bool:
+    """Return whether a trace step is an event such as a kill, pause or restart. A replica's initial start does not count."""
+    return step["what"] in REPLICA_PHRASES and not (step["what"] == "start" and step.get("incarnation") == 1)
+
+
+def is_background(message: Fields, protocol: type[Protocol] | None) -> bool:
+    """Return whether a message is routine background traffic, such as a heartbeat."""
+    return message.get("type") in (protocol.background_messages if protocol else ("heartbeat",))
+
+
+def routine_traffic(message: Fields, protocol: type[Protocol] | None) -> str | None:
+    """Return the protocol's name for the routine traffic that a message belongs to, or None if the message matters."""
+    try:
+        name = protocol.routine_traffic(message) if protocol else None
+    except (KeyError, TypeError, ValueError):  # the trace was written by another version of the protocol
+        return None
+    return str(name) if name else None
+
+
+def without_start_logs(steps: Sequence[Fields]) -> Iterator[Fields]:
+    """Omit the log line that the simulator writes right after each start, since the start is shown already."""
+    previous = None
+    for step in steps:
+        if (previous, step["what"]) != ("start", "log"):
+            yield step
+        previous = step["what"]

@@ -20,9 +20,8 @@ from itertools import groupby
 from rashomon.harness.diagnosis.fault_timeline import replica_order
 from rashomon.harness.history.deliveries import Delivery
 from rashomon.harness.history.operations import grouped
-from rashomon.harness.report.narration.events import StoryEvent
+from rashomon.harness.report.narration.events import StoryEvent, is_background, routine_traffic
 from rashomon.harness.report.narration.narrator import Line, Narrator
-from rashomon.harness.report.narration.relevance import is_background, routine_traffic
 from rashomon.harness.text import counted
 from rashomon.node.protocol import Protocol
 

@@ -18,9 +18,14 @@ from typing import NamedTuple
 from rashomon.harness.history.deliveries import Delivery, is_send_between_replicas
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.report.narration.events import fault_events, narrate_steps, request_of
+from rashomon.harness.report.narration.events import (
+    HEALING_STEPS,
+    fault_events,
+    is_background,
+    narrate_steps,
+    request_of,
+)
 from rashomon.harness.report.narration.narrator import Fields, Line, Narrator
-from rashomon.harness.report.narration.relevance import HEALING_STEPS, is_background
 from rashomon.node.protocol import Protocol, replica_number
 
 

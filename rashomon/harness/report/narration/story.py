@@ -27,6 +27,7 @@ from rashomon.harness.history.deliveries import CLIENT
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.maelstrom_messages import SERVICE_NAMES
 from rashomon.harness.history.responses import with_responses
+from rashomon.harness.report.narration.details import focus_on_keys, select_log_lines, server_events
 from rashomon.harness.report.narration.events import (
     StoryEvent,
     fault_events,
@@ -43,7 +44,6 @@ from rashomon.harness.report.narration.events import (
 from rashomon.harness.report.narration.folding import FoldedEvents, StoryRow, fold_events, shorten
 from rashomon.harness.report.narration.narrator import Fields, Narrator, PacketNarrator, ProgramNarrator
 from rashomon.harness.report.narration.point import CheckedPoint, PointEvidence, check_against_run
-from rashomon.harness.report.narration.servers import focus_on_keys, select_log_lines, server_events
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, plain_text
 from rashomon.harness.report.trace_file import (

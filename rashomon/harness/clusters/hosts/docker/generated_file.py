@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.hosts.docker.build_failures import BuildError
+from rashomon.harness.clusters.hosts.docker.compose import BuildError
 from rashomon.harness.clusters.hosts.docker.compose_project import (
     NETWORK_SUFFIX,
     Seed,
