@@ -60,10 +60,8 @@ def doctor_command(cluster: str, results: Path) -> None:
     out = console()
     out.print(table)
     missing = [prerequisite.name for prerequisite in prerequisites if prerequisite.needed and not prerequisite.works]
-    if missing:
-        out.print(f"\n{cluster} clusters can't run here yet: see {', '.join(missing)}")
-    else:
-        out.print(f"\n{cluster} clusters can run here")
+    verdict = f"can't run here yet: see {', '.join(missing)}" if missing else "can run here"
+    out.print(f"\n{cluster} clusters {verdict}")
     sys.exit(EXIT_RUN_FAILED if missing else EXIT_AS_EXPECTED)
 
 

@@ -399,11 +399,12 @@ def _read_compose_file(path: Path, replicas: str | None, is_sql: bool) -> Replic
         raise BadInput(f"{path} has no service {unknown[0]!r}: it has {', '.join(project.services)}")
     chosen = [project.services[name] for name in names]
     click.echo(" ".join(describe_choice(guess, chosen, is_guessed=not replicas and ",".join(names) == default)))
-    database = database_of(chosen[0]) if chosen[0] in guess.databases else None
-    port = guess.port_of(chosen[0])
-    if database is None and port in chosen[0].ports and (database := database_at(port)):
+    first = chosen[0]
+    database = database_of(first) if first in guess.databases else None
+    port = guess.port_of(first)
+    if database is None and port in first.ports and (database := database_at(port)):
         click.echo(f"Their port {port} is that of {database.title}. If they speak another protocol, use --client.")
-    used = [] if database or chosen[0] in guess.databases else guess.databases_of(chosen[0]) or guess.stores_of(chosen)
+    used = [] if database or first in guess.databases else guess.databases_of(first) or guess.stores_of(chosen)
     started = project.started(names)
     compose = ComposeSetup(project, guess, chosen, [service for service in used if service.name in started])
     systems = (database.client, database.title.lower()) if database else ()

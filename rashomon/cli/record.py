@@ -121,7 +121,7 @@ def _summarize(system: ComposeSystem, writer: HarWriter) -> None:
     if writer.path.resolve() not in map(Path.resolve, system.recording_files()):
         name = os.path.relpath(writer.path.resolve(), system.path.parent)
         _say(f"  set `recording: {name}` under `http` in {description}")
-    _say(f"  rashomon explore {shlex.quote(str(description))}")
+    _say(f"  rashomon explore {shlex.quote(description)}")
 
 
 def _say(*lines: str) -> None:

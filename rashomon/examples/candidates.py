@@ -508,5 +508,4 @@ def _pair_score(example: Example, key: RequestWord, value: RequestWord) -> int:
 
 
 def _swap_score(old: RequestWord, new: RequestWord) -> int:
-    score = 5 if COMPARING.search(old.field.lower()) else 0
-    return score + (1 if old < new else 0)
+    return (5 if COMPARING.search(old.field.lower()) else 0) + (old < new)

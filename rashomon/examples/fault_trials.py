@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from itertools import product
+from operator import call
 
 from rashomon.examples.forms import StoreForms
 from rashomon.examples.key_probe import KeyProbe, Unconfirmed, WrittenKey
@@ -129,7 +130,7 @@ class FaultTrials:
         step_down_seconds = self._failover_seconds if self._failover_seconds > _FAILOVER_SECONDS else 0.0
         with self._sender.cut_off(replicas, Mode.REFUSE):
             began = timing.monotonic()
-            in_parallel(lambda send: send(), jobs)
+            in_parallel(call, jobs)
             is_refusing = False
             while timing.monotonic() - began < max(_ISOLATION_SECONDS, 0.0 if is_refusing else step_down_seconds):
                 timing.sleep(_PAUSE_SECONDS)
@@ -208,7 +209,7 @@ class FaultTrials:
             jobs += [
                 partial(self._probe.send, "read", key_by_reader.get(name, any_key), None, name) for name in replicas
             ]
-        attempts = in_parallel(lambda send: send(), jobs)
+        attempts = in_parallel(call, jobs)
         writes = attempts[: len(replicas)]
         reads = attempts[len(replicas) :]
         self._serving.update(self._writers, (read.replica for read in reads if sender.has_value(read)))

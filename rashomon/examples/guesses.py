@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Self
 
-from rashomon.examples import candidates
 from rashomon.examples.administration import is_deletion
 from rashomon.examples.example import Example
 from rashomon.examples.lines import Candidate, LabelledLines
@@ -25,29 +24,29 @@ class GuessedLines(LabelledLines):
         unused = [example for example in self._usable if all(example != request.example for request in known)]
         match label:
             case "setup":
-                return candidates.setup_candidates(self._usable, self.first_writes[0])
+                return setup_candidates(self._usable, self.first_writes[0])
             case "write" if known:
-                return candidates.change_candidates(self._usable, known[0])
+                return change_candidates(self._usable, known[0])
             case "write":
-                return candidates.write_candidates(self._usable)
+                return write_candidates(self._usable)
             case "read":
-                return candidates.read_candidates(self._usable, known[0])
+                return read_candidates(self._usable, known[0])
             case "delete":
-                return candidates.delete_candidates(self.shown(label), known)
+                return delete_candidates(self.shown(label), known)
             case "cas":
-                return candidates.cas_candidates(unused, known)
+                return cas_candidates(unused, known)
             case "leader":
-                return candidates.status_candidates(self._usable)
+                return status_candidates(self._usable)
         return []
 
     def shown(self, label: str) -> list[Example]:
         if label == "delete":
             return list(filter(is_deletion, self.examples))
-        return list(filter(candidates.mentions_cas, self._usable)) if label == "cas" else []
+        return list(filter(mentions_cas, self._usable)) if label == "cas" else []
 
     def alternative_reads(self, write: Candidate) -> list[Candidate]:
-        return candidates.matching_reads(self._usable, write)
+        return matching_reads(self._usable, write)
 
     def without_route(self, write: Candidate) -> Self | None:
-        others = replace(self, examples=[*candidates.without_route(self._usable, write), *self.shown("delete")])
+        others = replace(self, examples=[*without_route(self._usable, write), *self.shown("delete")])
         return others if others.first_writes else None

@@ -34,7 +34,11 @@ class LabelledLines:
     def candidates(self, label: str, known: Sequence[Candidate] = ()) -> list[Candidate]:
         """Return the requests with a label, with the most likely one first. `known` has the write, and then the read."""
         return [
-            Candidate(template_of(example, has_json(example)), example, _needs_strings(example))
+            Candidate(
+                template_of(example, has_json(example)),
+                example,
+                isinstance(example, CommandExample) or example.has_quoted_value,
+            )
             for example in self.shown(label)
         ]
 
@@ -67,7 +71,3 @@ class LabelledLines:
 def request_of(operation: Mapping[str, Any]) -> str:
     """Return a text that identifies what an operation sends. Several operations may have the same path or command."""
     return repr([operation.get(name) for name in ("request", "body", "form", "input")])
-
-
-def _needs_strings(example: Example) -> bool:
-    return isinstance(example, CommandExample) or example.has_quoted_value

@@ -212,7 +212,7 @@ class ResponseMeanings:
         form = self._forms.of(response)
         differences = [FormDifference(form, success) for success in successes]
         is_also_for_reads = form.shape in self._shapes_of_failed_reads or any(
-            self._marks_missing_keys(condition) for condition in differences[0].conditions()
+            map(self._marks_missing_keys, differences[0].conditions())
         )
         if is_listed(response, self._effective):
             return False

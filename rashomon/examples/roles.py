@@ -201,8 +201,7 @@ class RoleSearch:
                 marked = guess.marked(responses, self._sender.replicas)
                 guess.is_trusted = len(marked) == 1 and marked <= set(writers)
             self.problem = f"seemed to show the leader ({guesses[0].evidence}), but not the new one after a failover"
-            is_awaited = self._is_labelled and not any(guess.is_trusted for guess in self._guesses)
-            if not is_awaited or timing.monotonic() > deadline:
+            if not self.needs_failover or timing.monotonic() > deadline:
                 return
             timing.sleep(_PAUSE_SECONDS)
 

@@ -440,4 +440,4 @@ class ClusterError(Exception):
 
 def term_sort_key(term: object) -> tuple[int, ...]:
     """Return a sort key made of the integers in a term, which may be written as `7`, `3.n2` or `(3, n2)`."""
-    return tuple(int(digits) for digits in re.findall(r"\d+", str(term)))
+    return tuple(map(int, re.findall(r"\d+", str(term))))

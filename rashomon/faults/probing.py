@@ -189,19 +189,20 @@ def measure_links(
     reasons = obstacles.find(sample)
     for ping in pings:
         link, expectation = ping.link, expected[ping.link]
-        reason = reasons[link]
-        if reason is None and _activity(context, link) != activity_before[link]:
+        if (obstacle := reasons[link]) is not None:
+            reason = obstacle
+        elif _activity(context, link) != activity_before[link]:
             reason = f"another fault changed {link} during the measurement"
-        if reason is None and ping.outcome == "unprobed":
+        elif ping.outcome == "unprobed":
             reason = f"{link} could not be pinged: {ping.detail}"
-        if reason is None and expectation.is_missed_by_chance(ping):
+        elif expectation.is_missed_by_chance(ping):
             reason = f"another fault affects {link} too"
-        if reason is None and expectation.undecided(ping) and not expectation.meets(ping):
+        elif expectation.undecided(ping) and not expectation.meets(ping):
             reason = f"a ping over {link} took {ping.seconds * 1000:.0f} ms, which a busy machine could explain"
-        if reason is None:
-            measurements.add(_measurement(ping, expectation), expectation.meets(ping))
         else:
-            measurements.skipped.append(reason)
+            measurements.add(_measurement(ping, expectation), expectation.meets(ping))
+            continue
+        measurements.skipped.append(reason)
     return measurements
 
 

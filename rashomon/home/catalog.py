@@ -62,7 +62,6 @@ from rashomon.home.overview import Overview
 from rashomon.simulation.selftest import table as selftest
 
 CACHE_FILE = ".home-cache.json"
-_MAIN_FILES = (*reversed(FILES_OF_A_RUN), *EXPLORATION_FILES)
 _MAX_DEPTH = 5
 _PUBLISH_SECONDS = 0.25
 _SAVE_SECONDS = 10.0
@@ -425,3 +424,6 @@ def _directory_names(folders: Iterable[object]) -> tuple[str, ...]:
 
 def _verdict(value: object) -> Verdict:
     return next((verdict for verdict in VERDICTS if verdict == value), "unknown")
+
+
+_MAIN_FILES = (*reversed(FILES_OF_A_RUN), *EXPLORATION_FILES)

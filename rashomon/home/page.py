@@ -99,7 +99,7 @@ class HomePage:
 
     @cached_property
     def picked(self) -> list[ResultEntry]:
-        entries = (self.overview.entries_by_path.get(path) for path in dict.fromkeys(self.query.pick))
+        entries = map(self.overview.entries_by_path.get, dict.fromkeys(self.query.pick))
         return [entry for entry in entries if entry is not None and entry.is_comparable]
 
     @cached_property

@@ -174,8 +174,10 @@ def _append(lines: list[PastedLine], line: PastedLine) -> None:
     """Append a line, with other line breaks where that changes nothing in bash, but is needed with a shell for each line."""
     uses_job = bool(_USE_OF_LAST_JOB.match(line.command))
     if lines and not lines[-1].label and (uses_job or _USE_OF_EXIT_CODE.match(line.command)):  # neither can be set
-        command = f"{lines[-1].command}\n{line.command}"
-        lines[-1] = lines[-1]._replace(command=command, uses_last_job=uses_job or lines[-1].uses_last_job)
+        last = lines[-1]
+        lines[-1] = last._replace(
+            command=f"{last.command}\n{line.command}", uses_last_job=uses_job or last.uses_last_job
+        )
         return
     while _COMPUTED_ASSIGNMENT.match(line.command):  # a restart must not compute the value again
         first = commands_of(line.command)[0].text

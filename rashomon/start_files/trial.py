@@ -334,10 +334,11 @@ class LinesTrial:
 
     def _await_end_of_line(self, replica: str) -> None:
         """Wait for the end of a line whose server listens, unless that server is in the foreground."""
+        line = self.lines[-1]
         script = self._script
         began = time.monotonic()
         is_late = self._position in self._lessons.late
-        words = re.sub(r"\d+", "", self.lines[-1].run)
+        words = re.sub(r"\d+", "", line.run)
         while is_late or (words not in self._lessons.endless and self._processes.is_busy(replica)):
             if self._wait(lambda: script.has_ended, _LINE_SETTLE_SECONDS):
                 self.longest_seconds += time.monotonic() - began
@@ -345,8 +346,8 @@ class LinesTrial:
             if time.monotonic() - began > LINE_SECONDS:
                 self._lessons.endless.add(words)
                 break
-        if script.has_ended and not self.lines[-1].is_background:
-            self.lines[-1] = self.lines[-1].model_copy(update={"background": True})
+        if script.has_ended and not line.is_background:
+            self.lines[-1] = line.model_copy(update={"background": True})
         elif not (script.has_ended or is_late):
             self._foreground_lines[self._position] = replica, script
 

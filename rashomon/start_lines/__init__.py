@@ -1,12 +1,10 @@
 """Runs start lines, which assume that they share one machine, as replicas that faults can separate.
 
-cluster.py         puts the following parts together, when the harness needs such a cluster
+cluster.py         puts the following parts together, and restarts replicas as their operator would
 network.py         the shared `localhost`, with `harness/clusters/executables/shared_localhost.py`
-host.py            the replicas' processes
+host.py            the replicas' processes, and whether a restart starts the same server
 order.py           starts the replicas and runs the steps, in the order of the lines
 steps.py           lets a step act on the running replicas, with `executables/neighbors.py`
-operator_steps.py  the step after each start, and restarts that are known to fail
-repeated_starts.py checks that a restart starts the same server
 cleanups.py        finds the commands that the restart of a replica leaves out
 servers.py         finds the process that listens, and whether a launcher has started it
 data_paths.py      finds the paths at which the lines keep their data

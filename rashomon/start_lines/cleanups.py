@@ -98,7 +98,7 @@ class Experiments:
         copy = self._new_copy()
         erased: set[Path] = set()
         for index, command in enumerate(commands[:-1]):
-            if StartLine(run=command.text).is_shell_setting or StartLine(run=command.text).pause_seconds:
+            if (line := StartLine(run=command.text)).is_shell_setting or line.pause_seconds:
                 continue
             effect = self._try(copy, _with_settings(commands, index), {})
             if effect.has_started_server:

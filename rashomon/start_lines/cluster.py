@@ -1,4 +1,4 @@
-"""Creates the cluster of a description with `start`."""
+"""Creates the cluster of a description with `start`, and restarts its replicas as their operator would."""
 
 from __future__ import annotations
 

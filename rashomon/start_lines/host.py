@@ -220,8 +220,8 @@ class RestartLines:
 
 # Tries a replica's line a second time, on other files, to find out whether a restart would start the same server.
 #
-# A restart reuses the variables of earlier lines, but evaluates the replica's own line again. With `./kv --data $(mktemp -d)`, it
-# would start an empty store, which looks like a lost write.
+# A restart reuses the variables of earlier lines, but evaluates the replica's own line again. With `./kv --data $(mktemp -d)`,
+# it would start an empty store, which looks like a lost write.
 
 
 @dataclass(frozen=True)

@@ -7,10 +7,10 @@ edge:  kv --upstream alpha,beta   no peer: nothing names it, and it is not confi
 
 from __future__ import annotations
 
-import itertools
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import replace
+from itertools import pairwise, permutations, takewhile
 
 from rashomon.harness.history.operations import grouped
 from rashomon.harness.systems.compose import images
@@ -37,7 +37,11 @@ def find_peers(services: Collection[ComposeService], roles: Mapping[str, Role]) 
     )
     siblings_by_program = grouped(
         servers,
-        lambda service: (_source(service, services), str(service.keys.get("working_dir")), *_program(service, hosts)),
+        lambda service: (
+            _source(service, services),
+            str(service.keys.get("working_dir")),
+            *_program_words(service, hosts),
+        ),
     )
     return [group for siblings in siblings_by_program.values() for group in _Siblings(siblings, roles).groups()]
 
@@ -53,7 +57,7 @@ class _Siblings:
 
     def groups(self) -> list[set[str]]:
         groups: list[set[str]] = []
-        for name, other in itertools.permutations(self._services, 2):
+        for name, other in permutations(self._services, 2):
             if self._is_mutual(name, other) or self._joins(name, other):
                 linked = [group for group in groups if group & {name, other}]
                 groups = [group for group in groups if group not in linked]
@@ -124,15 +128,15 @@ def _source(service: ComposeService, services: Collection[ComposeService]) -> st
     return service.image
 
 
-def _program(service: ComposeService, hosts: Collection[str]) -> list[str]:
+def _program_words(service: ComposeService, hosts: Collection[str]) -> list[str]:
     """Return the executable, the scripts and the subcommands that a service runs."""
     executable, *arguments = service.command or [""]
     if not executable or executable.startswith("-"):  # the image's own entrypoint
         return []
-    leading = itertools.takewhile(lambda word: word == "-m" or not word.startswith("-"), arguments)
+    leading = takewhile(lambda word: word == "-m" or not word.startswith("-"), arguments)
     subcommands = [word for word in leading if re.fullmatch(r"[A-Za-z_-]+", word)]
     subcommands = [word for word in subcommands if word not in hosts and word not in images.REPLICA_WORDS]
-    pairs = itertools.pairwise(service.command)
+    pairs = pairwise(service.command)
     scripts = [word for previous, word in pairs if previous == "-m" or re.search(SCRIPT_SUFFIX, word)]
     return [executable, *subcommands, *scripts]
 

@@ -244,7 +244,7 @@ def settings_options(command: _Command) -> _Command:
 
 def pop_settings(values: dict[str, Any]) -> MaelstromSettings:
     """Remove the values of `settings_options` from a command's parsed options, and return them."""
-    count, listed, single, file = (values.pop(name) for name in ("node_count", "nodes", "node", "nodes_file"))
+    count, listed, single, file = map(values.pop, ("node_count", "nodes", "node", "nodes_file"))
     if count is not None:
         values["nodes"] = tuple(f"n{number}" for number in range(count))
     else:

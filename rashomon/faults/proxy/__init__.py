@@ -5,8 +5,8 @@
 It runs as a separate process, because a busy thread in the same process would delay all proxied traffic. It needs only
 the standard library, so it starts in a tenth of a second and its container image is small.
 
-The modules, from the outside in, are `__main__` (the process), `http_server` and `api` (API requests), `table` and
-`proxy` (the proxies), `connection` and `stream` (the proxied data), and `toxics` (the faults).
+The modules, from the outside in, are `__main__` (the process), `http_server` and `api` (API requests), `table`
+(the proxies), `connection` and `stream` (the proxied data), and `toxics` (the faults).
 
 It intentionally differs from Toxiproxy in these ways:
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import codecs
-import contextlib
 import os
 import random
 import resource
@@ -13,6 +12,7 @@ import signal
 import sys
 import threading
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from rashomon.faults.proxy.api import Api
@@ -96,16 +96,16 @@ def _allow_many_sockets() -> None:
     sockets.
     """
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with contextlib.suppress(OSError, ValueError):
+    with suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 def _wait_for_end_of_stdin(loop: asyncio.AbstractEventLoop, stop: asyncio.Event) -> None:
     # In a thread, because standard input may be a plain file, which an event loop can't watch.
-    with contextlib.suppress(OSError):
+    with suppress(OSError):
         while os.read(sys.stdin.fileno() if sys.stdin else -1, 4096):
             pass
-    with contextlib.suppress(RuntimeError):  # the loop has ended meanwhile
+    with suppress(RuntimeError):  # the loop has ended meanwhile
         loop.call_soon_threadsafe(stop.set)
 
 

@@ -112,7 +112,7 @@ class HttpServer:
                 ApiError("a web page may not use this server: call it as localhost, or by its IP", 403)
             )
         *segments, last = head.target.partition("?")[0].split("/")
-        parts = tuple(unquote(part) for part in [*filter(None, segments), last])
+        parts = tuple(map(unquote, [*filter(None, segments), last]))
         try:
             return await self._handler(ReceivedRequest(head.method, parts, body))
         except ApiError as error:

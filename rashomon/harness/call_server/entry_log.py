@@ -1,4 +1,4 @@
-"""Follows the creations, renames and deletes that a power loss would undo. `clusters/undo_entries.py` undoes them.
+"""Follows the creations, renames and deletes that a power loss would undo. `clusters/power.py` undoes them.
 
 The rules are those of ext4 with its default options. Its journal keeps all such changes in one order, and a commit stores all
 of them, whatever their directory. A commit is possible at any time, so the log is committed whenever there is a doubt.

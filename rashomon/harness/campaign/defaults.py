@@ -326,14 +326,15 @@ def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
     of_client = client.checker_options(case.system.options, workload_options(system, case.workload)) if client else {}
     for name in checker_names(case):
         fields = getattr(CHECKERS[name].Options, "model_fields", {})
+        given = options.get(name, {})
         if name in of_client:
-            options[name] = {**of_client[name], **options.get(name, {})}
+            options[name] = {**of_client[name], **given}
             if sql := options[name].get("sql"):
                 options[name]["sql"] = {**sql, "levels": {**sql.get("levels", {}), **case.levels}}
-        elif level and "level" in fields and "level" not in options.get(name, {}):
+        elif level and "level" in fields and "level" not in given:
             has_reason = "reason" in fields and not own_level
             reason = {"reason": system.isolation_level_reason(case.system.options)} if has_reason else {}
-            options[name] = {"level": level, **reason, **options.get(name, {})}
+            options[name] = {"level": level, **reason, **given}
         if system.leader_role and "leader_role" in fields:
             options[name] = {"leader_role": system.leader_role, **options.get(name, {})}
     return case.checks.model_copy(update={"options": options})

@@ -6,7 +6,6 @@ process (`rashomon.harness.clusters.guard`) stops these processes, and the next 
 
 from __future__ import annotations
 
-import contextlib
 import os
 import secrets
 import shutil
@@ -14,6 +13,7 @@ import signal
 import subprocess
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -82,7 +82,7 @@ class Children:
         """
         data, memory = self.record.data, self.record.memory
         if self._max_stored_bytes is not None:
-            with contextlib.suppress(OSError):
+            with suppress(OSError):
                 if shutil.disk_usage(memory.parent).free >= self._max_stored_bytes:
                     memory.mkdir(mode=0o700)
                     data.symlink_to(memory)
@@ -261,7 +261,7 @@ class Children:
 
 
 def _reap(child: subprocess.Popen[bytes]) -> None:
-    with contextlib.suppress(subprocess.TimeoutExpired):
+    with suppress(subprocess.TimeoutExpired):
         child.wait(_STOP_SECONDS)
     if child.stdin:
         child.stdin.close()

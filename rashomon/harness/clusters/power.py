@@ -1,7 +1,7 @@
 """Simulates a power loss for any program, by rolling its files back to their last synced state.
 
 The call server keeps the durable content of each changed file (`call_server/undo_log.py`), and this module writes it back.
-`undo_entries.py` then undoes the unsynced creations, renames and deletes. With `PartialWrites`, a file whose unsynced changes
+It then undoes the unsynced creations, renames and deletes. With `PartialWrites`, a file whose unsynced changes
 only append to it can keep a part of them. The fault `sync-fails` discards only the writes whose sync failed.
 
 The interceptor of a container imports this module, so it uses only the standard library.
@@ -264,9 +264,9 @@ def leave_part(descriptor: int, left: PartialFile) -> int:
 
 # Undoes the creations, renames and deletes that `call_server/entry_log.py` has recorded.
 #
-# The latest change is undone first, so each step leaves a state that the replica's directories really had. If a change cannot be
-# undone, it and all earlier changes stay, as after a commit of the journal. The paths lead through the replica's own mounts, so
-# an overlay keeps its layers consistent.
+# The latest change is undone first, so each step leaves a state that the replica's directories really had. If a change cannot
+# be undone, it and all earlier changes stay, as after a commit of the journal. The paths lead through the replica's own
+# mounts, so an overlay keeps its layers consistent.
 #
 # The interceptor of a container imports this module, so it uses only the standard library.
 
@@ -277,18 +277,19 @@ def undo_entries(changes: Sequence[EntryChange]) -> Iterator[EntryChange]:
         restorer = _Restorer(stack)
         for change in reversed(changes):
             paths = [Path(change.root + path) for path in change.paths]
+            first = paths[0]
             inodes = list(map(restorer.original_inode, paths))
             if not _has_taken_effect(change, inodes[0]):
                 continue
-            if not (_is_as_left(change, paths[0], inodes) and _is_accessible(change, paths)):
+            if not (_is_as_left(change, first, inodes) and _is_accessible(change, paths)):
                 return
             if change.kind == "creation":
-                (os.rmdir if _is_directory(paths[0]) else os.unlink)(paths[0])
+                (os.rmdir if _is_directory(first) else os.unlink)(first)
             elif change.kind == "rename":
-                paths[1].rename(paths[0])
+                paths[1].rename(first)
             elif change.kind == "exchange":
-                aside = paths[0].rename(paths[0].with_name(secrets.token_hex()))
-                paths[1].rename(paths[0])
+                aside = first.rename(first.with_name(secrets.token_hex()))
+                paths[1].rename(first)
                 aside.rename(paths[1])
             if change.removed:
                 restorer.restore(Path(change.removed), paths[-1])

@@ -5,10 +5,10 @@ The start time is read from /proc on Linux, and with `ps` on other systems.
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 import subprocess
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -54,7 +54,7 @@ def kill(process: ProcessId) -> bool:
     """Send SIGKILL to the process and its process group. Returns whether it was still alive."""
     if not is_alive(process):
         return False
-    with contextlib.suppress(ProcessLookupError, PermissionError):
+    with suppress(ProcessLookupError, PermissionError):
         if os.getpgid(process.pid) == process.pid:
             os.killpg(process.pid, signal.SIGKILL)
         else:
@@ -69,7 +69,7 @@ def is_group_alive(group: int) -> bool:
     except OSError:
         return False
     for pid in (int(path.name) for path in _PROC.glob("[0-9]*")):
-        with contextlib.suppress(OSError):
+        with suppress(OSError):
             if os.getpgid(pid) == group and (process := identify(pid)) and is_alive(process):
                 return True
     return False
@@ -80,7 +80,7 @@ def find_marked(mark: str) -> list[ProcessId]:
     processes, entry = [], mark.encode()
     for pid in filter(str.isdigit, os.listdir(_PROC) if _PROC.is_dir() else ()):  # noqa: PTH208 (paths are slow to create)
         # The process may have exited, or belong to another user.
-        with contextlib.suppress(OSError), open(f"{_PROC}/{pid}/environ", "rb", buffering=0) as file:  # noqa: PTH123
+        with suppress(OSError), open(f"{_PROC}/{pid}/environ", "rb", buffering=0) as file:  # noqa: PTH123
             if entry in file.read().split(b"\0") and (process := identify(int(pid))):
                 processes.append(process)
     return processes

@@ -11,7 +11,6 @@ left running.
 
 from __future__ import annotations
 
-import contextlib
 import fcntl
 import json
 import os
@@ -21,6 +20,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any
@@ -121,7 +121,7 @@ class ClusterRecord:
     @property
     def is_alive(self) -> bool:
         """Whether any process of the cluster is still running."""
-        return any(is_alive(process) for process in self.children.values())
+        return any(map(is_alive, self.children.values()))
 
     @property
     def path(self) -> Path:
@@ -210,7 +210,7 @@ def _remove_tree(directory: Path) -> None:
     shutil.rmtree(directory, ignore_errors=True)
     for parent, names, _ in os.walk(directory):
         for path in (Path(parent, name) for name in names):
-            with contextlib.suppress(OSError):
+            with suppress(OSError):
                 if not path.is_symlink():
                     path.chmod(0o700)
     shutil.rmtree(directory, ignore_errors=True)
@@ -224,7 +224,7 @@ def record_files() -> list[Path]:
 def records() -> Iterator[ClusterRecord]:
     """Yield all readable records."""
     for path in sorted(record_files()):
-        with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
+        with suppress(OSError, ValueError, KeyError, TypeError):
             yield ClusterRecord.load(path)
 
 
@@ -248,7 +248,7 @@ def try_lock(name: str) -> IO[str] | None:
     return lock
 
 
-@contextlib.contextmanager
+@contextmanager
 def waiting_lock(name: str, activity: str, timeout_seconds: float) -> Iterator[None]:
     """Hold the named lock within the block, and wait for it if necessary. `activity` describes the block in an error."""
     if (lock := wait_until(lambda: try_lock(name), timeout_seconds)) is None:

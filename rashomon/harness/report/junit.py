@@ -37,10 +37,12 @@ def write_junit_file(directory: Path, name: str, cases: Sequence[Element]) -> Pa
     suites = Element("testsuites")
     suite = SubElement(suites, "testsuite", name=valid_xml(name), tests=str(len(cases)))
     suite.extend(cases)
-    suite.set("failures", str(len(suite.findall("testcase/failure"))))
-    suite.set("errors", str(len(suite.findall("testcase/error"))))
-    suite.set("skipped", "0")
-    suite.set("time", f"{sum(float(case.get('time', 0)) for case in cases):.3f}")
+    suite.attrib |= {
+        "failures": str(len(suite.findall("testcase/failure"))),
+        "errors": str(len(suite.findall("testcase/error"))),
+        "skipped": "0",
+        "time": f"{sum(float(case.get('time', 0)) for case in cases):.3f}",
+    }
     if started := min(filter(None, (_property(case, "started") for case in cases)), default=""):
         suite.set("timestamp", started)
 

@@ -20,7 +20,7 @@ _ENTITIES = {ord(character): f"&#{ord(character)};" for character in string.punc
 def markdown_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Format a table whose cells are Markdown. Line breaks in a cell become spaces. Pass users' text through `literal`."""
     lines = [columns, ["---"] * len(columns), *rows]
-    return "\n".join(f"| {' | '.join(_cell(cell) for cell in line)} |" for line in lines)
+    return "\n".join(f"| {' | '.join(map(_cell, line))} |" for line in lines)
 
 
 def _cell(text: str) -> str:

@@ -52,12 +52,12 @@ def with_campaign_link(page: str, directory: Path) -> str:
 
 def style(*names: str) -> Markup:
     """Return the given style sheets, concatenated for a page's `<style>` element."""
-    return Markup("\n".join(_static(name) for name in names))
+    return Markup("\n".join(map(_static, names)))
 
 
 def scripts(*names: str) -> Markup:
     """Return the given scripts, by default those of a report, in one function scope for a page's `<script>` element."""
-    body = "\n".join(_static(name) for name in names or _SCRIPTS)
+    body = "\n".join(map(_static, names or _SCRIPTS))
     return Markup(f'\n(() => {{\n"use strict";\n{body}\n}})();\n')
 
 

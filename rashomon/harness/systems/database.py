@@ -139,7 +139,7 @@ class DatabaseSystem(ExternalSystem):
 
     def _login_error(self, failure: DatabaseFailure) -> RashomonError:
         variables = [f"{name}={os.environ[name]}" for name in self.kind.host_variables if os.environ.get(name)]
-        is_complete = bool(self.url.servers) and all(all(server) for server in self.url.servers)
+        is_complete = bool(self.url.servers) and all(map(all, self.url.servers))
         server = f"{self.url} ({', '.join(variables)})" if variables and not is_complete else str(self.url)
         if not failure.is_rejection:
             return RunFailed(f"cannot connect to {server}: {failure}")

@@ -39,7 +39,7 @@ _SHORTAGES = [
     "out of memory",
     "can't start new thread",
 ]
-_SHORTAGE = re.compile("|".join(re.escape(words) for words in _SHORTAGES), re.IGNORECASE)
+_SHORTAGE = re.compile("|".join(map(re.escape, _SHORTAGES)), re.IGNORECASE)
 _SHORTAGE_CHARACTERS = 4096
 """The number of characters at the end of a log that are searched for resource errors, such as a full disk. An earlier
 error is assumed not to have caused the exit.

@@ -48,10 +48,6 @@ def debian_program(program: str, package: str, *other_locations: str) -> Softwar
     return Software(f"the program {program}", "apt", package, (program, *other_locations))
 
 
-def _driver(module: str, requirement: str) -> Software:
-    return Software(f"the Python package {requirement.partition('[')[0]}", "pip", requirement, (module,))
-
-
 def _conda_program(program: str, package: str) -> Software:
     command = f"micromamba create --yes --prefix /opt/rashomon/{package} --channel conda-forge {package}"
     return Software(f"the program {program}", "shell", command, (program, f"/opt/rashomon/{package}/bin/{program}"))
@@ -67,7 +63,7 @@ def _environment(package: str, version: str, others: str, program: str) -> Softw
 
 
 DRIVERS = {
-    module: _driver(module, requirement)
+    module: Software(f"the Python package {requirement.partition('[')[0]}", "pip", requirement, (module,))
     for module, requirement in {
         "kazoo": "kazoo",
         "nats": "nats-py",

@@ -306,7 +306,7 @@ class ValueScan:
         probes = {*integers[-_PROBES:], *_spread(integers, _PROBES)}
         if sum(needles(probe, encoding)[0] in self._tails for probe in probes) < _MIN_PROBES_FOUND:
             return
-        decoys = (self._unwritten_neighbor(tracer) for tracer in _spread(integers, _DECOYS))
+        decoys = map(self._unwritten_neighbor, _spread(integers, _DECOYS))
         if any(self._contents_with(decoy, encoding) for decoy in decoys):
             self.is_complete = False  # the values may be there, but cannot be told from other numbers
             return

@@ -39,7 +39,6 @@ keys:
 
 from __future__ import annotations
 
-import contextlib
 import ctypes
 import fcntl
 import json
@@ -54,6 +53,7 @@ import struct
 import subprocess
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack, nullcontext, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -111,7 +111,7 @@ def _check(result: int, action: str) -> None:
 
 def enter(network: int, namespace: int) -> None:
     """Enter a network namespace of `wire.py`. An unprivileged process first enters the user namespace that owns it."""
-    with contextlib.ExitStack() as files:
+    with ExitStack() as files:
         network_file = files.enter_context(Path(f"/proc/{network}/fd/{namespace}").open())
         if os.geteuid() != 0 and not Path(f"/proc/{network}/ns/user").samefile("/proc/self/ns/user"):
             user_file = files.enter_context(Path(f"/proc/{network}/ns/user").open())
@@ -128,7 +128,7 @@ def isolate(config: Mapping[str, Any]) -> None:
     """
     view = config["view"]
     files = view["changes"] if view else config["temporary"]
-    joining = shared_mounts.joining_mounts(Path(files), config["user"]) if files else contextlib.nullcontext(False)
+    joining = shared_mounts.joining_mounts(Path(files), config["user"]) if files else nullcontext(False)
     with joining as has_joined:
         if config["shared_view"] and not has_joined:
             with Path(f"/proc/{config['shared_view']}/ns/mnt").open() as mounts:
@@ -216,7 +216,7 @@ def _mount_on_tmp(directory: Path) -> None:
         if entry.name.startswith("hsperfdata_"):  # where Java names files after process ids
             continue
         mount_point = directory / entry.name
-        with contextlib.suppress(OSError):  # the entry has been deleted, or is unreadable
+        with suppress(OSError):  # the entry has been deleted, or is unreadable
             if entry.is_symlink():
                 mount_point.symlink_to(Path(entry).readlink())
                 continue
@@ -382,7 +382,7 @@ def _empty(directory: Path) -> None:
 
 def _signal_all(number: signal.Signals) -> None:
     """Send a signal to all other processes in this PID namespace."""
-    with contextlib.suppress(ProcessLookupError):
+    with suppress(ProcessLookupError):
         os.kill(-1, number)
 
 
@@ -396,7 +396,7 @@ def _stop_each_thread() -> None:
         return
     others = set(os.listdir("/proc")) - {"1"}  # noqa: PTH208 - under strace, even PID 1 would obey SIGSTOP
     for process in filter(str.isdigit, others):
-        with contextlib.suppress(OSError):  # the process has exited
+        with suppress(OSError):  # the process has exited
             for thread in Path("/proc", process, "task").iterdir():
                 _libc.tgkill(int(process), int(thread.name), signal.SIGSTOP)
 
@@ -460,7 +460,7 @@ def _shell_safe_paths(environment: Mapping[str, str]) -> dict[str, str]:
         if _SHELL_SPECIAL.search(str(path)) and len(path.parts) > above:
             parts = path.parts[len(path.parts) - above :]
             link = Path(_SHELL_SAFE_LINK.format(name.lower()))
-            with contextlib.suppress(FileExistsError):  # from an earlier start
+            with suppress(FileExistsError):  # from an earlier start
                 link.symlink_to(path.parents[above - 1] if above else path)
             replacements[name] = str(link.joinpath(*parts))
     return replacements

@@ -20,24 +20,23 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
-from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.hosts.docker.compose import BuildError, run_compose
 from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed
 from rashomon.harness.clusters.hosts.docker.directory_copies import copy_directory
-from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
+from rashomon.harness.clusters.hosts.docker.engine import Container, DockerHost, Engine, save_log
 from rashomon.harness.clusters.hosts.docker.generated_file import GeneratedFile
 from rashomon.harness.clusters.hosts.docker.holder import PYTHON, network_holder
 from rashomon.harness.clusters.hosts.docker.image_files import unpack_service
 from rashomon.harness.clusters.hosts.docker.outside_access import OutsideAccess, check_outside_access, warn_of_accesses
 from rashomon.harness.clusters.hosts.docker.start_steps import run_hooks
-from rashomon.harness.clusters.hosts.host import Host, LogTimes
+from rashomon.harness.clusters.hosts.host import LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.interception import launcher
 from rashomon.harness.clusters.interception.services import Interceptors
-from rashomon.harness.clusters.records import ClusterRecord, records
+from rashomon.harness.clusters.records import records
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
 from rashomon.harness.systems.compose.file import ComposeFile, Instance
 from rashomon.harness.systems.compose.system import IMAGE, ComposeSystem
@@ -48,7 +47,6 @@ from rashomon.secrets.redact import redact
 
 _UP_SECONDS = 900
 """The timeout for `docker compose up`. It is long because images may have to be pulled or built."""
-_STOP_SECONDS = 10.0
 _CHECK_SECONDS = 3.0
 _EXIT_NOT_RUNNING = 125
 """The exit code of a script whose container is down or paused. Unlike 126 and 127, it does not blame the script."""
@@ -63,7 +61,7 @@ _SUPERVISED = (
 """Runs a command, and kills its process group when standard input closes. Killing `docker exec` would leave it running."""
 
 
-class Services(Host):
+class Services(DockerHost):
     """Runs the containers of a user's compose file. Its methods accept the name of any container as a `replica`."""
 
     def __init__(self, replicas: int, children: Children, system: ComposeSystem) -> None:
@@ -90,10 +88,9 @@ class Services(Host):
         self._interceptors = Interceptors(
             system.interceptions,
             lambda: self.directory,
-            lambda name: last_line(self._open_engine.end_of_log(self.holder(name))),
+            lambda name: last_line(self.engine.end_of_log(self.holder(name))),
         )
         self._creating = threading.Lock()
-        self._engine: Engine | None = None
         self.networks: dict[str, dict[str, list[str]]] = {}
         """Maps the name of each container that has links to a mapping from its own IP addresses (one per Docker network)
         to the addresses of the other such containers in the same network.
@@ -130,10 +127,10 @@ class Services(Host):
         self.directory.mkdir()
         self._write_project(file)
         if name := self._system.container_with_client(self.instances):
-            self._system.client_image = unpack_service(self._open_engine, self._generated.service(name), self._project)
+            self._system.client_image = unpack_service(self.engine, self._generated.service(name), self._project)
         names = [name for name, instance in self.instances.items() if instance.has_own_network]
         self._compose("up", "--detach", "--no-deps", *(self.instances[name].key + NETWORK_SUFFIX for name in names))
-        self._containers = self._open_engine.services(self._project)
+        self._containers = self.engine.services(self._project)
         self._find_addresses(names)
 
     def close(self) -> None:
@@ -142,9 +139,7 @@ class Services(Host):
         finally:
             self._containers.clear()
             self._interceptors.close()
-            if self._engine:
-                self._engine.close()
-                self._engine = None
+            self._close_engine()
 
     def _remove_containers(self) -> None:
         if self._engine:
@@ -179,9 +174,9 @@ class Services(Host):
 
     def _write_project(self, file: ComposeFile) -> None:
         """Write the compose file of the project."""
-        holder = partial(network_holder, self.directory, self._open_engine.empty_image())
+        holder = partial(network_holder, self.directory, self.engine.empty_image())
         self._generated = GeneratedFile(
-            self._file, self.instances, self._open_engine, self._compose, holder, self._interceptors
+            self._file, self.instances, self.engine, self._compose, holder, self._interceptors
         )
         services, self._seeds = self._generated.write(file)
         self._variables = dict.fromkeys(self.instances, self._system.option_variables)
@@ -200,7 +195,7 @@ class Services(Host):
         self._generated.upgrade(name, file, system.new_image)
         if container := self._known(name):
             self._removed_logs[name] = self._timestamped_log(name)
-            self._open_engine.call("remove_container", container)
+            self.engine.call("remove_container", container)
             try:
                 self._create([self.instances[name].key])
             except ClusterError:
@@ -217,13 +212,17 @@ class Services(Host):
             raise
         except ClusterError as error:
             if "overlap" in str(error):
-                others = [record.folder for record in records() if _has_other_project(record, self._project)]
+                others = [
+                    record.folder
+                    for record in records()
+                    if "compose_project" in record.facts and record.name != self._project
+                ]
                 there = f", such as the cluster that was started in {others[0]}" if others else ""
                 raise ClusterError(
                     f"the fixed addresses (`ipam`) in the compose file are in use: stop whatever uses them{there} ({error})"
                 ) from error
             services = json.loads(self._file.read_text("utf-8"))["services"].values()
-            missing = [service["image"] for service in services if not self._open_engine.has_image(service["image"])]
+            missing = [service["image"] for service in services if not self.engine.has_image(service["image"])]
             if missing and arguments[0] != "build":
                 raise ClusterError(
                     f"the image {missing[0]} is not on this machine and cannot be pulled: {error}"
@@ -234,22 +233,22 @@ class Services(Host):
         """Create the containers of these services of the generated project, and copy their initial files."""
         before = set(self._containers)
         self._compose("up", "--no-start", "--no-recreate", "--no-deps", *keys)
-        containers = self._open_engine.services(self._project)
+        containers = self.engine.services(self._project)
         used = {seed.source for seed in self._seeds if seed.service in before}
         for seed in self._seeds:
             if seed.service in containers and seed.source not in used:
                 used.add(seed.source)
-                copy_directory(self._open_engine, seed, containers[seed.service])
+                copy_directory(self.engine, seed, containers[seed.service])
         for key in containers.keys() & keys:
             if archive := self._generated.archives[key]:
-                self._open_engine.fill(containers[key], "/", BytesIO(archive))
+                self.engine.fill(containers[key], "/", BytesIO(archive))
         self._containers = containers
 
     def _find_addresses(self, names: Sequence[str]) -> None:
         addresses_by_name = {name: self.holder(name).addresses for name in names}
         for name, addresses in addresses_by_name.items():
             if not all(addresses.values()):
-                log = self._open_engine.end_of_log(self.holder(name))
+                log = self.engine.end_of_log(self.holder(name))
                 raise ClusterError(f"cannot create a separate network for {name}: {last_line(log)}", replica=name)
         self.guarded = {name: list(addresses.values()) for name, addresses in addresses_by_name.items()}
         linked = {name: addresses for name, addresses in addresses_by_name.items() if self.instances[name].networks}
@@ -271,29 +270,29 @@ class Services(Host):
         """Return the current state of a container. Raises `ClusterError` if the container was removed by a wipe."""
         if (container := self._known(name)) is None:
             raise ClusterError(f"{name} has no container, because its data was erased", replica=name)
-        return self._open_engine.container(container.id)
+        return self.engine.container(container.id)
 
     def holder(self, name: str) -> Container:
         """Return the current state of the container that holds the network of the container `name`."""
-        return self._open_engine.container(self._containers[self.instances[name].key + NETWORK_SUFFIX].id)
+        return self.engine.container(self._containers[self.instances[name].key + NETWORK_SUFFIX].id)
 
     def _known(self, name: str) -> Container | None:
         return self._containers.get(self.instances[name].key)
 
     def state(self, replica: str) -> ReplicaState:
         container = self._known(replica)
-        return self._open_engine.container(container.id).state if container else "down"
+        return self.engine.container(container.id).state if container else "down"
 
     def stopped(self) -> list[str]:
         """Return the names of the containers that are down, with a single request to the engine."""
-        running = self._open_engine.running(self._project)
+        running = self.engine.running(self._project)
         return [name for name in self.instances if (known := self._known(name)) is None or known.id not in running]
 
     def passes_health_check(self, replica: str) -> bool:
         container = self._known(replica)
         if container is None or not container.health_check:
             return container is not None
-        return self._open_engine.succeeds(container, container.health_check, _CHECK_SECONDS)
+        return self.engine.succeeds(container, container.health_check, _CHECK_SECONDS)
 
     def start(self, place: Place, system: System) -> None:
         """Start a container, and create it if necessary. Compose is slow, so the first call creates all that it can."""
@@ -309,7 +308,7 @@ class Services(Host):
     def _start_container(self, name: str) -> None:
         container, since = self.container(name), time.time()
         self._interceptors.before_start(name)
-        self._open_engine.call("start", container)
+        self.engine.call("start", container)
         if name in self._followed:
             self._follow_log(name, since)
         # `volumes_from` can name a container of the user, whose volumes do not belong to the project.
@@ -320,7 +319,7 @@ class Services(Host):
         shared = {volume for other in others if other for volume in other.volumes}
         self._interceptors.after_start(name, volumes, volumes - shared)
         if container.id not in self._set_up:
-            run_hooks(self._open_engine, container, self._generated.service(name), "post_start", self.start_seconds)
+            run_hooks(self.engine, container, self._generated.service(name), "post_start", self.start_seconds)
             self._set_up.add(container.id)
 
     def kill(self, replica: str) -> None:
@@ -328,19 +327,18 @@ class Services(Host):
             return
         self._interceptors.before_kill(replica)
         self._signal(replica)
-        if not wait_until(lambda: self.state(replica) == "down", _STOP_SECONDS):
-            raise ClusterError(f"{replica} is still running {_STOP_SECONDS:.0f} s after docker kill")
+        self._await_kill(replica)
 
     def _signal(self, name: str, number: int | None = None) -> None:
         try:
-            self._open_engine.call("kill", self.container(name), signal=number)
+            self.engine.call("kill", self.container(name), signal=number)
         except ClusterError:
             if self.state(name) != "down":  # otherwise it has just exited by itself
                 raise
 
     def request_shutdown(self, replica: str, number: int) -> bool:
         if (container := self.container(replica)).state == "up":
-            run_hooks(self._open_engine, container, self._generated.service(replica), "pre_stop", self.start_seconds)
+            run_hooks(self.engine, container, self._generated.service(replica), "pre_stop", self.start_seconds)
         self._set_up.discard(container.id)
         self._signal(replica, number)
         return True
@@ -361,15 +359,9 @@ class Services(Host):
             {} if self.state(replica) == "down" else {IMAGE: self.container(replica).image, **self._variables[replica]}
         )
 
-    def pause(self, replica: str) -> None:
-        self._open_engine.call("pause", self.container(replica))
-
-    def resume(self, replica: str) -> None:
-        self._open_engine.call("unpause", self.container(replica))
-
     def execute(self, place: Place, command: Sequence[str], variables: Environment, seconds: float) -> str:
         try:
-            self._open_engine.execute(self.container(place.replica), *command, environment=dict(variables))
+            self.engine.execute(self.container(place.replica), *command, environment=dict(variables))
         except ClusterError as error:
             return str(error)
         return ""
@@ -438,20 +430,20 @@ class Services(Host):
                 return WipeResult(0, 0)
             self._removed_logs[replica] = self._timestamped_log(replica)
             del self._containers[self.instances[replica].key]
-            return WipeResult(self._open_engine.remove_with_data(container), 0)
+            return WipeResult(self.engine.remove_with_data(container), 0)
 
     def exit_code(self, replica: str) -> int | None:
         return self.container(replica).exit_code if self._known(replica) else None
 
     def end_of_log(self, replica: str) -> str:
         container = self._known(replica)
-        return self._open_engine.end_of_log(container) if container else ""
+        return self.engine.end_of_log(container) if container else ""
 
     def listening_ports(self, replica: str) -> list[int]:
         if not self.instances[replica].has_own_network:
             return []
         try:
-            return list(map(int, self._open_engine.execute(self.holder(replica), *PYTHON, "ports").split()))
+            return list(map(int, self.engine.execute(self.holder(replica), *PYTHON, "ports").split()))
         except (ClusterError, ValueError):
             return []
 
@@ -464,7 +456,7 @@ class Services(Host):
             if replica not in self._followed:
                 self._followed.add(replica)
                 since, container = time.time(), self._known(replica)
-                self._children.log_path(replica).write_bytes(self._open_engine.log(container) if container else b"")
+                self._children.log_path(replica).write_bytes(self.engine.log(container) if container else b"")
                 if container:
                     self._follow_log(replica, since)
         return self._children.log_path(replica)
@@ -478,14 +470,4 @@ class Services(Host):
     def _timestamped_log(self, name: str) -> bytes:
         """Return a container's log with timestamps, including the logs of its removed predecessors."""
         container = self._known(name)
-        return self._removed_logs.get(name, b"") + (self._open_engine.log(container, dated=True) if container else b"")
-
-    @property
-    def _open_engine(self) -> Engine:
-        if self._engine is None:
-            raise ClusterError("the cluster is not up")
-        return self._engine
-
-
-def _has_other_project(record: ClusterRecord, project: str) -> bool:
-    return "compose_project" in record.facts and record.name != project
+        return self._removed_logs.get(name, b"") + (self.engine.log(container, dated=True) if container else b"")

@@ -27,14 +27,14 @@ from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.children import READY_SECONDS
 from rashomon.harness.clusters.detached.controller_client import stop_container_controller
 from rashomon.harness.clusters.hosts.docker import compose, own_images
-from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
+from rashomon.harness.clusters.hosts.docker.engine import Container, DockerHost, Engine, save_log
 from rashomon.harness.clusters.hosts.docker.layout import (
     TOXIPROXY,
     listen_port,
     places_of,
     with_ports,
 )
-from rashomon.harness.clusters.hosts.host import Host, LogTimes
+from rashomon.harness.clusters.hosts.host import LogTimes
 from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
 from rashomon.harness.errors import NOTICES
@@ -46,7 +46,7 @@ from rashomon.node.registry import UnknownName
 
 _HEALTHY_SECONDS = 30.0
 _HEALTH_POLL_SECONDS = 0.2
-_STOP_SECONDS = 10.0
+
 _USER_CODE = "/data/code"
 
 
@@ -57,7 +57,7 @@ class _LoadsClasses(Protocol):
     class_names: list[str]
 
 
-class Containers(Host):
+class Containers(DockerHost):
     """Runs up to nine built-in replicas in Docker containers."""
 
     def __init__(self, replicas: Sequence[str], repairs: str = "") -> None:
@@ -72,7 +72,6 @@ class Containers(Host):
         self.replicas = tuple(replicas)
         self._repairs = repairs
         self._parts = (TOXIPROXY, *replicas)
-        self._engine: Engine | None = None
         self._lock: IO[str] | None = None
         self._record: ClusterRecord | None = None
         self._containers: dict[str, Container] = {}
@@ -94,7 +93,7 @@ class Containers(Host):
         wanted = {*self._parts, *containers}
         running = {part for part, container in containers.items() if container.state != "down"}
         self._bring_up(project, sorted(wanted - running))
-        if self._record and any(self._has_manual_writes(part) for part in wanted & containers.keys() - {TOXIPROXY}):
+        if self._record and any(map(self._has_manual_writes, wanted & containers.keys() - {TOXIPROXY})):
             self._record.facts |= replace(
                 started, was_up=True
             ).as_facts()  # so that closing keeps stopped containers too
@@ -172,9 +171,7 @@ class Containers(Host):
         finally:
             self._record = None
             self.outlives_run = False
-            if self._engine:
-                self._engine.close()
-                self._engine = None
+            self._close_engine()
             if self._lock:
                 self._lock.close()
                 self._lock = None
@@ -196,12 +193,6 @@ class Containers(Host):
         return [container for container in containers if container.health not in ("healthy", "none")]
 
     # Containers
-
-    @property
-    def engine(self) -> Engine:
-        if self._engine is None:
-            raise ClusterError("the cluster is not up")
-        return self._engine
 
     def container(self, part: str) -> Container:
         """Return the snapshot of a service's container that was taken when the cluster started. Use `inspect` for the
@@ -246,17 +237,10 @@ class Containers(Host):
         if self.state(replica) == "down":
             return
         self.engine.call("kill", self._containers[replica])
-        if not wait_until(lambda: self.state(replica) == "down", _STOP_SECONDS):
-            raise ClusterError(f"{replica} is still running {_STOP_SECONDS:.0f} s after docker kill")
+        self._await_kill(replica)
 
     def state(self, replica: str) -> ReplicaState:
         return self.inspect(replica).state
-
-    def pause(self, replica: str) -> None:
-        self.engine.call("pause", self._containers[replica])
-
-    def resume(self, replica: str) -> None:
-        self.engine.call("unpause", self._containers[replica])
 
     def exit_code(self, replica: str) -> int | None:
         return self.inspect(replica).exit_code

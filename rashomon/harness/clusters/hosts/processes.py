@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
 import shutil
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -175,7 +175,7 @@ class Processes(Host):
     def execute(self, place: Place, command: Sequence[str], variables: Environment, seconds: float) -> str:
         programs = Programs({_ASSEMBLE: command}, variables, self._children.directory, temporary=place.temporary)
         process = self._spawn(_ASSEMBLE, place.replica, programs)
-        with contextlib.suppress(subprocess.TimeoutExpired):
+        with suppress(subprocess.TimeoutExpired):
             process.wait(seconds)
         if process.returncode == 0:
             return ""
@@ -241,7 +241,7 @@ class Processes(Host):
     def log_sizes(self) -> dict[str, int]:
         size_by_replica = {}
         for replica, log in self._log_by_replica.copy().items():
-            with contextlib.suppress(FileNotFoundError):
+            with suppress(FileNotFoundError):
                 size_by_replica[replica] = log.stat().st_size
         return size_by_replica
 

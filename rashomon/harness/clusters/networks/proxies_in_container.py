@@ -7,9 +7,9 @@ test keeps these files equal to `proxy_addresses`.
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, NetworkError, Ping, all_links
@@ -60,7 +60,7 @@ class ProxiesInContainer(ProxiedLinks):
             self._links.detach()
         if self._is_open:
             self._is_open = False
-            with contextlib.suppress(ClusterError):  # the container may already have been removed
+            with suppress(ClusterError):  # the container may already have been removed
                 self._host.engine.execute(self._host.container(TOXIPROXY), PROXY_CLI, "delete", _API_PROXY)
 
     def open_api(self) -> int:
@@ -74,7 +74,7 @@ class ProxiesInContainer(ProxiedLinks):
         deadline = time.monotonic() + READY_SECONDS
         while True:
             # This fails while the server is starting, and if a killed command has left the proxy behind.
-            with contextlib.suppress(ClusterError):
+            with suppress(ClusterError):
                 self._host.engine.execute(container, PROXY_CLI, *create)
             try:
                 wait_for_server(HOST, port, timeout_seconds=0.5)

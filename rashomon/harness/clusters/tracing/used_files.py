@@ -130,7 +130,7 @@ def _add_call(call: LoggedCall, paths: Sequence[Path], used: UsedFiles) -> None:
             used.written.add(Path(resolved))
 
 
-# Parses the output of strace, as written with the options in `used_files.py`.
+# Parses the output of strace, as written with the options in `_STRACE`.
 #
 # A line has a thread id and a system call. If another thread makes a call in the meantime, the line is split in two:
 #

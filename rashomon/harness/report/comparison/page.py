@@ -8,7 +8,7 @@
     2.000  n2 replies: null                       2.003  n2 replies: 1
 
 Two protocols exchange different messages from the start, so only the outcomes of client operations are compared (see
-`outcomes.py`). The runs diverge at the first outcome that differs. If the replica that served this operation had
+`run.py`). The runs diverge at the first outcome that differs. If the replica that served this operation had
 just taken over as leader, they diverge at that failover, because one run lost data there and the other did not.
 
 The concurrent clients of real runs get different outcomes from timing alone, so their operations are not compared. Such runs
@@ -154,15 +154,10 @@ def _excerpt(events: Sequence[Line], mark: Line | None) -> Sequence[Line]:
 def align(first: Sequence[Line], second: Sequence[Line]) -> list[ComparedStep]:
     """Align the events of two runs in rows. Matching events share a row, and every other event gets a separate row."""
     rows: list[ComparedStep] = []
-    matcher = SequenceMatcher(
-        None, [_matching_key(line) for line in first], [_matching_key(line) for line in second], False
-    )
+    matcher = SequenceMatcher(None, list(map(_matching_key, first)), list(map(_matching_key, second)), False)
     for operation, from_first, to_first, from_second, to_second in matcher.get_opcodes():
         left, right = first[from_first:to_first], second[from_second:to_second]
-        if operation == "equal":
-            rows += map(ComparedStep, left, right)
-        else:
-            rows += _interleave(left, right)
+        rows += map(ComparedStep, left, right) if operation == "equal" else _interleave(left, right)
     return rows
 
 
@@ -214,10 +209,11 @@ def _notes(runs: tuple[ComparedRun, ComparedRun], outcomes: OutcomeComparison) -
     if settings := different_settings(runs):
         differences = (f"{name} ({runs[0].settings[name]} versus {runs[1].settings[name]})" for name in settings)
         notes.append(f"The runs have different settings: {', '.join(differences)}.")
-    if outcomes.kind == "different outcomes" and all(run.verdict == "valid" for run in runs):
-        notes.append("Both runs are valid, so this difference is not a violation.")
-    if outcomes.kind == "different outcomes" and any(run.is_randomized for run in runs):
-        notes.append("Operations of concurrent clients can have different outcomes because of timing alone.")
+    if outcomes.kind == "different outcomes":
+        if all(run.verdict == "valid" for run in runs):
+            notes.append("Both runs are valid, so this difference is not a violation.")
+        if any(run.is_randomized for run in runs):
+            notes.append("Operations of concurrent clients can have different outcomes because of timing alone.")
     return notes
 
 

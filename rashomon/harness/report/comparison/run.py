@@ -1,4 +1,4 @@
-"""Reads a run for a comparison, and names two runs so that a reader can tell them apart."""
+"""Reads a run for a comparison, names two runs so that a reader can tell them apart, and compares their outcomes."""
 
 from __future__ import annotations
 
@@ -212,9 +212,10 @@ def read_compared_run(directory: Path) -> ComparedRun:
     if steps and steps[0]["time"] > 0:
         warnings.append("Messages between replicas are not shown, because the start of the trace was not kept.")
         steps = []
+    worst = next(iter(shown.findings), None)
     try:
         events = _narrate(run, steps, warnings)
-        why = why_lost(shown.findings[0], steps) if shown.findings else ""
+        why = why_lost(worst, steps) if worst else ""
     except DAMAGED_DATA:
         warnings.append("The events cannot be shown, because the history or the trace is damaged.")
         events, why = [], ""
@@ -223,7 +224,6 @@ def read_compared_run(directory: Path) -> ComparedRun:
     figures = performance_figures((operation.displayed for operation in operations), 0, work_ended)
     figures["Longest outage"] = format_seconds(longest_outage(result))
     figures["Failover"] = failover_time(result) or "–"
-    worst = shown.findings[0] if shown.findings else None
     return ComparedRun(
         directory=directory,
         case=result.case,

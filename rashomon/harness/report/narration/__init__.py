@@ -1,11 +1,11 @@
 """Describes the events of a run in words.
 
 - `narrator.py` has the wording of operations, messages and faults. The sequence diagram uses it for its labels too.
-- `relevance.py` has the rules for selecting events that all views share.
 - `story.py` assembles the story that `rashomon run` prints for a scenario, and that the report draws. `events.py`
   collects its events, `point.py` checks the scenario's point against them, and `folding.py` makes them short.
-- `events.py` also selects the events behind a finding about a program.
-- `servers.py` selects the events of servers in virtual time, with their log lines.
+- `events.py` also has the rules for selecting events that all views share, and selects the events behind a finding
+  about a program.
+- `details.py` also selects the events of servers in virtual time, with their log lines.
 - `overview.py` and `details.py` filter the steps and faults that `events.py` describes. The first keeps the few that
   `rashomon compare` and `rashomon demo` show, and the second those that `rashomon shrink` prints and saves for the report.
 

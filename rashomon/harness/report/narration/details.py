@@ -132,16 +132,12 @@ def narrate_servers(
     lines = _folded_lines(events, narrator, MAX_LINES, until_ns)
     if roles := first_roles(statuses, 0):
         lines.insert(0, Line(0, "role", ", ".join(f"{replica} is {role}" for replica, role in roles.items())))
-    if other_operations:
-        lines.append(
-            Line(
-                lines[-1].time_ns, "note", f"(the run also has {counted(other_operations, 'operation')} on other keys)"
-            )
-        )
-    if left_out:
-        lines.append(
-            Line(lines[-1].time_ns, "note", f"(the run's directory has {counted(left_out, 'more log line')} in logs/)")
-        )
+    for count, note in (
+        (other_operations, f"(the run also has {counted(other_operations, 'operation')} on other keys)"),
+        (left_out, f"(the run's directory has {counted(left_out, 'more log line')} in logs/)"),
+    ):
+        if count:
+            lines.append(Line(lines[-1].time_ns, "note", note))
     return lines
 
 

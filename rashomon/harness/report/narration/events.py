@@ -81,12 +81,12 @@ def operation_events(
             continue
         if last_ns is not None and time_ns > last_ns:
             return
-        if event.get("type") == "invoke":
+        if is_invocation := event.get("type") == "invoke":
             pending_numbers[client] = numbers[client].popleft() if numbers[client] else None
         if time_ns < first_ns:
             continue
         number = pending_numbers.get(client)
-        if event.get("type") == "invoke":
+        if is_invocation:
             line = narrator.request(time_ns, replica, client, event)
             label = narrator.label_request(client, event)
             yield StoryEvent(line, "invoke", number, label=label, delivery=Delivery(replica), source=CLIENT)

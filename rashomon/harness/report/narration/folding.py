@@ -70,6 +70,10 @@ class StoryRow:
         deliveries = (event.delivery for event in self.events if event.delivery)
         return [same[0] for same in grouped(deliveries, lambda delivery: delivery.peer).values()]
 
+    @property
+    def peers(self) -> list[str]:
+        return [delivery.peer for delivery in self.deliveries]
+
     def line(self, narrator: Narrator) -> Line:
         """Return the row in words."""
         first = self.first
@@ -96,8 +100,7 @@ class StoryRow:
         """Return a remark about the retransmissions of this row's message, or an empty string if there were none."""
         if not self.repeats:
             return ""
-        receivers = dict.fromkeys(delivery.peer for row in self.repeats for delivery in row.deliveries)
-        others = [peer for peer in receivers if all(peer != delivery.peer for delivery in self.deliveries)]
+        others = dict.fromkeys(peer for row in self.repeats for peer in row.peers if peer not in self.peers)
         also = f", also to {' '.join(others)}" if others else ""
         when = "at" if len(self.repeats) == 1 else f"{len(self.repeats)} times until"
         return f" [repeated {when} {self.repeats[-1].first.time_ns / 1e9:.3f}{also}]"
@@ -171,7 +174,7 @@ def _continues(row: StoryRow, next_row: StoryRow) -> bool:
         return False
     (delivery,), deliveries = next_row.deliveries, row.deliveries
     if row.sources == [event.source]:
-        return all(delivery.peer != other.peer for other in deliveries)
+        return delivery.peer not in row.peers
     return event.source not in row.sources and [other[:3] for other in deliveries] == [delivery[:3]]
 
 
@@ -189,7 +192,7 @@ def _without_retransmissions(rows: Iterable[StoryRow]) -> Iterator[StoryRow]:
             originals = {name: original for name, original in originals.items() if len(original.repeats) > 1}
         elif row.kind == "message":
             to_anyone = " ".join(row.sources), row.description
-            names = (*to_anyone, *(delivery.peer for delivery in row.deliveries)), to_anyone
+            names = (*to_anyone, *row.peers), to_anyone
             earlier = [originals[name] for name in names if name in originals and not row.steps]
             if original := next((original for original in earlier if _is_retransmission(row, original)), None):
                 original.repeats.append(row)
@@ -204,7 +207,7 @@ def _is_retransmission(row: StoryRow, original: StoryRow) -> bool:
     return (
         row.first.time_ns - original.first.time_ns >= _MIN_RETRY_NS
         and row.first.time_ns - previous.first.time_ns <= _MAX_PERIOD_NS
-        and (all(delivery.peer in fates for delivery in row.deliveries) or row.first.fields == original.first.fields)
+        and (fates.keys() >= set(row.peers) or row.first.fields == original.first.fields)
         and all(fates.get(delivery.peer, delivery.fate) == delivery.fate for delivery in row.deliveries)
     )
 

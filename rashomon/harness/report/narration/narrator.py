@@ -214,10 +214,9 @@ class Narrator:
 
     def violation(self, time_ns: int, invariant: str, sentence: str) -> Line:
         """Describe the violation of an invariant in a single line: first what went wrong, then the invariant's name."""
-        if invariant == self._explained_invariant:
-            return Line(time_ns, "violation", f"{VIOLATION_PREFIX}see below")
+        text = f'{" ".join(sentence.splitlines())} (invariant: "{invariant}")'
         return Line(
-            time_ns, "violation", f'{VIOLATION_PREFIX}{" ".join(sentence.splitlines())} (invariant: "{invariant}")'
+            time_ns, "violation", VIOLATION_PREFIX + ("see below" if invariant == self._explained_invariant else text)
         )
 
 

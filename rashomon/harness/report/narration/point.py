@@ -111,23 +111,17 @@ def _sentence(condition: PointCondition) -> str:
 
 def _find(condition: PointCondition, evidence: PointEvidence, start: int, end: int) -> int | None:
     """Return the position of the first event in a range that meets a condition."""
-    kind, events = condition.kind, evidence.events
-    return next(
-        (
-            position
-            for position in range(start, end)
-            if events[position].key == kind
-            and events[position].is_verified
-            and _matches(condition, kind, events[position], evidence.parts)
-        ),
-        None,
-    )
+    for position, event in enumerate(evidence.events[start:end], start):
+        if event.key == condition.kind and event.is_verified and _matches(condition, event, evidence.parts):
+            return position
+    return None
 
 
-def _matches(condition: PointCondition, kind: str, event: StoryEvent, parts: Mapping[str, str]) -> bool:
+def _matches(condition: PointCondition, event: StoryEvent, parts: Mapping[str, str]) -> bool:
     def is_at(wanted: str | None, replica: str) -> bool:
         return wanted in (None, replica, parts.get(replica, replica))
 
+    kind = event.key
     wanted = getattr(condition, kind)
     if kind == "message":
         assert event.delivery is not None

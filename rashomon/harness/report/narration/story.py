@@ -178,7 +178,7 @@ def _changes_of_leader(
 
 
 def _participants(rows: Sequence[StoryRow]) -> set[str]:
-    return {name for row in rows for name in (*row.sources, *(delivery.peer for delivery in row.deliveries))}
+    return {name for row in rows for name in (*row.sources, *row.peers)}
 
 
 def _with_services(parts: dict[str, str], rows: Sequence[StoryRow]) -> dict[str, str]:

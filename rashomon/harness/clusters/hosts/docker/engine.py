@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import tarfile
 import time
+from abc import abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property, partial
@@ -26,6 +27,7 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.faults.timing import wait_until
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
+from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.errors import root_cause_message
 from rashomon.harness.in_runner import engine_path, is_in_runner, runner_facts
 from rashomon.harness.systems.death import last_lines
@@ -130,7 +132,7 @@ class Engine:
         """If this process runs in a container of the engine, the engine's path for each mount point of that container."""
         if is_in_runner():
             return dict(runner_facts()["sources"])
-        with contextlib.suppress(OSError, DockerException):  # other systems have no /proc
+        with suppress(OSError, DockerException):  # other systems have no /proc
             if own := re.search(rb"containers/([0-9a-f]{64})/\S*hostname ", Path("/proc/self/mountinfo").read_bytes()):
                 mounts = self._client.api.inspect_container(own[1].decode())["Mounts"]
                 return {mount["Destination"]: mount["Source"] for mount in mounts if mount.get("Source")}
@@ -147,7 +149,7 @@ class Engine:
     def probe(self, paths: Sequence[str], command: Sequence[str] = ()) -> str:
         """Create a container that has only these paths. Runs the command in it, if there is one, and returns its output."""
         mounts = [Mount(path, path, type="bind", read_only=True) for path in paths]
-        with _as_cluster_error("a container could not be run"), contextlib.ExitStack() as stack:
+        with _as_cluster_error("a container could not be run"), ExitStack() as stack:
             container = self._client.containers.create(
                 self.empty_image(), [*command] or ["nothing"], mounts=mounts, network_mode="none",
                 security_opt=["label=disable"], log_config=LogConfig(type="json-file"),
@@ -165,7 +167,7 @@ class Engine:
             return str(self._client.api.create_volume(name)["Mountpoint"])
 
     def is_running(self, name: str) -> bool:
-        with _as_cluster_error(f"the container {name} could not be inspected"), contextlib.suppress(NotFound):
+        with _as_cluster_error(f"the container {name} could not be inspected"), suppress(NotFound):
             return bool(self._client.api.inspect_container(name)["State"]["Running"])
         return False
 
@@ -176,7 +178,7 @@ class Engine:
         """
         with _as_cluster_error(f"the container {name} could not be started"):
             try:
-                with contextlib.suppress(NotFound):
+                with suppress(NotFound):
                     self._client.api.start(name)
                     return True
                 self._client.containers.create(name=name, auto_remove=True, **settings).start()
@@ -188,13 +190,13 @@ class Engine:
 
     def image_config(self, name: str) -> Mapping[str, Any] | None:
         """Return the settings of an image, such as `Entrypoint` and `Volumes`, or None if it is not on this machine."""
-        with _as_cluster_error(f"the image {name} could not be looked up"), contextlib.suppress(NotFound):
+        with _as_cluster_error(f"the image {name} could not be looked up"), suppress(NotFound):
             return dict(self._client.images.get(name).attrs.get("Config") or {})
         return None
 
     def image_id(self, name: str) -> str | None:
         """Return the ID of an image, or None if it is not on this machine."""
-        with _as_cluster_error(f"the image {name} could not be looked up"), contextlib.suppress(NotFound):
+        with _as_cluster_error(f"the image {name} could not be looked up"), suppress(NotFound):
             return str(self._client.images.get(name).id)
         return None
 
@@ -267,7 +269,7 @@ class Engine:
     def succeeds(self, container: Container, command: Sequence[str], seconds: float) -> bool:
         """Return whether a command in a container exits with 0 in time. A command that takes longer keeps running."""
         api, deadline = self._client.api, time.monotonic() + seconds
-        with contextlib.suppress(DockerException, requests.RequestException):  # the container may have stopped
+        with suppress(DockerException, requests.RequestException):  # the container may have stopped
             process = api.exec_create(container.id, list(command))["Id"]
             api.exec_start(process, detach=True)
             # Until the command ends, Docker reports no exit code, and Podman reports 0.
@@ -326,7 +328,7 @@ class Engine:
         """Return the regular files at or below a path in a container, each with its name relative to the path's parent."""
         with (
             _as_cluster_error(f"{path} in {container.part} could not be read"),
-            contextlib.suppress(NotFound),
+            suppress(NotFound),
             TemporaryFile() as copy,
         ):
             copy.writelines(self._client.api.get_archive(container.id, path)[0])
@@ -375,7 +377,7 @@ class Engine:
         ):
             archive.writelines(self._client.api.get_archive(reader, _COPIED if from_root else f"{_COPIED}/.")[0])
 
-    @contextlib.contextmanager
+    @contextmanager
     def _mounting(self, mount: Mount, project: str) -> Iterator[str]:
         """Yield the ID of a temporary container that has only this mount, and is never started."""
         api = self._client.api
@@ -401,7 +403,7 @@ class Engine:
                     size += max(0, stored - _EMPTY_ARCHIVE_BYTES)
             api.remove_container(container.id, v=True)
             for volume in volumes:
-                with contextlib.suppress(NotFound):  # an anonymous volume was already removed with the container
+                with suppress(NotFound):  # an anonymous volume was already removed with the container
                     api.remove_volume(volume)
         return size
 
@@ -488,7 +490,7 @@ def _health_failure(health: Mapping[str, Any]) -> str | None:
     return redact(last_lines(latest["Output"], 3)) or "its health check failed"
 
 
-@contextlib.contextmanager
+@contextmanager
 def _as_cluster_error(failure: str) -> Iterator[None]:
     """Convert errors from the Docker SDK into a one-line `ClusterError` that starts with `failure`."""
     try:
@@ -502,3 +504,33 @@ def _as_cluster_error(failure: str) -> Iterator[None]:
 def _reason(error: BaseException) -> str:
     """Return the engine's explanation, or else the cause of the error, on one line."""
     return str(getattr(error, "explanation", None) or root_cause_message(error)).strip().partition("\n")[0]
+
+
+class DockerHost(Host):
+    """A host whose replicas are containers."""
+
+    _engine: Engine | None = None
+
+    @property
+    def engine(self) -> Engine:
+        if self._engine is None:
+            raise ClusterError("the cluster is not up")
+        return self._engine
+
+    @abstractmethod
+    def container(self, name: str, /) -> Container: ...
+
+    def pause(self, replica: str) -> None:
+        self.engine.call("pause", self.container(replica))
+
+    def resume(self, replica: str) -> None:
+        self.engine.call("unpause", self.container(replica))
+
+    def _await_kill(self, replica: str, seconds: float = 10.0) -> None:
+        if not wait_until(lambda: self.state(replica) == "down", seconds):
+            raise ClusterError(f"{replica} is still running {seconds:.0f} s after docker kill")
+
+    def _close_engine(self) -> None:
+        if self._engine:
+            self._engine.close()
+            self._engine = None
