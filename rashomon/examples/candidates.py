@@ -5,15 +5,16 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import replace
 from itertools import permutations
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from pydantic import ValidationError
 
 from rashomon.examples.administration import is_administration, is_deletion, words_of
 from rashomon.examples.curl import FoundExamples
 from rashomon.examples.example import CommandExample, Example
-from rashomon.examples.lines import Candidate
+from rashomon.examples.lines import Candidate, LabelledLines
 from rashomon.examples.request_words import (
     MARK_BY_PLACEHOLDER,
     USUAL_HEADERS,
@@ -509,3 +510,47 @@ def _pair_score(example: Example, key: RequestWord, value: RequestWord) -> int:
 
 def _swap_score(old: RequestWord, new: RequestWord) -> int:
     return (5 if COMPARING.search(old.field.lower()) else 0) + (old < new)
+
+
+# Guesses the labelled lines of a text that has no labels.
+
+
+class GuessedLines(LabelledLines):
+    """Has several requests for each label. Experiments decide among them."""
+
+    are_guessed = True
+
+    @property
+    def _usable(self) -> list[Example]:
+        return [example for example in self.examples if not is_deletion(example)]
+
+    def candidates(self, label: str, known: Sequence[Candidate] = ()) -> list[Candidate]:
+        unused = [example for example in self._usable if all(example != request.example for request in known)]
+        match label:
+            case "setup":
+                return setup_candidates(self._usable, self.first_writes[0])
+            case "write" if known:
+                return change_candidates(self._usable, known[0])
+            case "write":
+                return write_candidates(self._usable)
+            case "read":
+                return read_candidates(self._usable, known[0])
+            case "delete":
+                return delete_candidates(self.shown(label), known)
+            case "cas":
+                return cas_candidates(unused, known)
+            case "leader":
+                return status_candidates(self._usable)
+        return []
+
+    def shown(self, label: str) -> list[Example]:
+        if label == "delete":
+            return list(filter(is_deletion, self.examples))
+        return list(filter(mentions_cas, self._usable)) if label == "cas" else []
+
+    def alternative_reads(self, write: Candidate) -> list[Candidate]:
+        return matching_reads(self._usable, write)
+
+    def without_route(self, write: Candidate) -> Self | None:
+        others = replace(self, examples=[*without_route(self._usable, write), *self.shown("delete")])
+        return others if others.first_writes else None

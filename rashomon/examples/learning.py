@@ -8,13 +8,13 @@ from functools import partial
 from itertools import compress
 from typing import Any
 
+from rashomon.examples.candidates import GuessedLines
 from rashomon.examples.changes import LearnedChanges, learn_changes
 from rashomon.examples.command_sender import ClosedPort, CommandExampleSender
 from rashomon.examples.credentials import Credentials
 from rashomon.examples.example import CommandExample
 from rashomon.examples.fault_trials import FaultTrials
 from rashomon.examples.forms import LearnedOperation, quote, without_zeros
-from rashomon.examples.guesses import GuessedLines
 from rashomon.examples.key_probe import KeyProbe
 from rashomon.examples.labelled_file import LabelledRequest, best_guesses, format_file
 from rashomon.examples.lines import Candidate, LabelledLines, request_of

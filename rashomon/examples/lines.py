@@ -1,4 +1,4 @@
-"""The labelled requests on which all experiments work. `labels.py` reads them from a file, and `guesses.py` guesses them."""
+"""The labelled requests on which all experiments work. `labels.py` reads them from a file, and `candidates.py` guesses them."""
 
 from __future__ import annotations
 

@@ -75,7 +75,7 @@ class FaultContext:
     avoided_states: tuple[str, ...] = STOPPED_STATES
     """The states of the replicas that a random choice of targets passes over. Pass them to `choose_targets`."""
     follows_data: bool = False
-    """Whether faults between replicas also affect the data in responses. See `rashomon.faults.directions`."""
+    """Whether faults between replicas also affect the data in responses. See `rashomon.faults.link_ends`."""
     written_values: Callable[[], Mapping[int, str]] = field(default=dict, kw_only=True)
     """Returns the recognizable part of each recently written value, by the index of its write in the history."""
 

@@ -3,7 +3,7 @@
 
 `latency`, `slow` and `reset` affect the links of a target: its links with other replicas, its links with clients, or
 both. Between replicas, a message to the target is delayed once, and the target's reply is also delayed once, whichever
-side opened the connection (see `rashomon.faults.directions`). On a client's link, only the request is delayed.
+side opened the connection (see `rashomon.faults.link_ends`). On a client's link, only the request is delayed.
 """
 
 from __future__ import annotations
@@ -18,9 +18,16 @@ from pydantic import Field, model_validator
 
 from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Ping, Streams
 from rashomon.faults.context import FaultContext
-from rashomon.faults.directions import affected_streams, data_streams, stream_details
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
-from rashomon.faults.link_ends import ONLY_CLIENT_LINKS, LinkEnds, ends_problem, links_between_ends
+from rashomon.faults.link_ends import (
+    ONLY_CLIENT_LINKS,
+    LinkEnds,
+    affected_streams,
+    data_streams,
+    ends_problem,
+    links_between_ends,
+    stream_details,
+)
 from rashomon.faults.probing import (
     PING_TIMEOUT_SECONDS,
     ExpectedPing,

@@ -18,8 +18,8 @@ from pydantic import Field
 
 from rashomon.faults.cluster import NO_PACKET_FAULTS, DeliveryStats, Link, PacketFaults
 from rashomon.faults.context import FaultContext
-from rashomon.faults.directions import data_streams
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
+from rashomon.faults.link_ends import data_streams
 from rashomon.faults.links import EXPLORED_LINKS, LinkFaultOptions, ignored_link_options, links_problem, select_links
 from rashomon.faults.probing import Measurements
 from rashomon.faults.targets import TARGET_DESCRIPTION

@@ -11,9 +11,17 @@ from pydantic import Field, model_validator
 
 from rashomon.faults.cluster import CLIENT, Cluster, ClusterError, Condition, Link, Mode, Streams
 from rashomon.faults.context import FaultContext
-from rashomon.faults.directions import affected_streams, data_streams, stream_details
 from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection, RunContext
-from rashomon.faults.link_ends import NO_CONNECTIONS, ONLY_CLIENT_LINKS, LinkEnds, ends_problem, links_between_ends
+from rashomon.faults.link_ends import (
+    NO_CONNECTIONS,
+    ONLY_CLIENT_LINKS,
+    LinkEnds,
+    affected_streams,
+    data_streams,
+    ends_problem,
+    links_between_ends,
+    stream_details,
+)
 from rashomon.faults.links import links_of, missing_links, one_replica_advice
 from rashomon.faults.probing import (
     ExpectedPing,

@@ -27,7 +27,7 @@ The path of a flow:
    finding once the examiner has repeated its schedule and its serial orders. `summary.py` and `lanes.py` add to the
    report.
 
-A *recording* takes the same path. `harness/systems/http/recording.py` has its settings, and `har/` reads its HAR files
+A *recording* takes the same path. `harness/systems/http/flows.py` has its settings, and `har/` reads its HAR files
 and translates its tokens. `recordings/` replays it, and makes a flow of each pair of requests.
 
 `harness/word_lists.py` has all the words that can affect the verdict of a flow or a recording.

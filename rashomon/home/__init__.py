@@ -2,8 +2,7 @@
 
     entry.py          `ResultEntry`, one row of the home page
     catalog.py        finds the directories, and reads and caches their entries
-    findings.py       marks findings as new, known or no longer seen
-    overview.py       all entries at one time, with their findings and campaigns
+    overview.py       all entries at one time, with their campaigns, and their findings marked as new, known or gone
     query.py          the filters, which are stored in the URL
     times.py          local times, and periods such as last night
     page.py           renders the list

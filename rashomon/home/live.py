@@ -16,8 +16,7 @@ from rashomon.harness.diagnosis.fault_timeline import RoleInterval, read_notes, 
 from rashomon.harness.history.events import Event, SavedHistory, last_time
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.operations import read_operations
-from rashomon.harness.report.page_data import page_data
-from rashomon.harness.report.performance import performance_figures
+from rashomon.harness.report.page_data import page_data, performance_figures
 
 CURRENT_SECONDS = 5
 """The period over which the current rates and latencies are measured."""

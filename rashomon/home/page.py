@@ -15,8 +15,7 @@ from rashomon.harness.history.operations import grouped
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.text import counted
 from rashomon.home.entry import ResultEntry, directory_url
-from rashomon.home.findings import FINDING_LABELS, TrackedFinding
-from rashomon.home.overview import CampaignState, Overview
+from rashomon.home.overview import FINDING_LABELS, CampaignState, Overview, TrackedFinding
 from rashomon.home.query import KIND_FILTERS, VERDICT_FILTERS, VIEWS, HomeQuery
 from rashomon.home.times import PERIODS, LocalClock
 

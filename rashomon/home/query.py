@@ -13,8 +13,7 @@ from werkzeug.datastructures import MultiDict
 
 from rashomon.harness.report.summary import Status
 from rashomon.home.entry import ResultEntry
-from rashomon.home.findings import FINDING_LABELS, TrackedFinding
-from rashomon.home.overview import Overview
+from rashomon.home.overview import FINDING_LABELS, Overview, TrackedFinding
 from rashomon.home.times import PERIODS, LocalClock
 
 VIEWS = {"": "Runs", "campaigns": "By campaign", "findings": "Findings"}

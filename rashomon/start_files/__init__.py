@@ -6,7 +6,6 @@ trial.py           runs the lines once, and finds out which are replicas, and on
 line_processes.py  observes the processes and the ports of the lines in that trial
 line_errors.py     words the errors of that trial
 lessons.py         what one trial passes to the next
-trial_input.py     the standard input of a line in that trial
 whole_clusters.py  proposes a line for each server that one script starts
 erlang.py          adds the lines for what Erlang nodes share: `epmd` and the cookie
 

@@ -1,13 +1,19 @@
-"""Observes the processes, the servers and the ports of the lines in a trial."""
+"""Observes the processes, the servers, the ports and the input of the lines in a trial."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Mapping
+import os
+import secrets
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
 
 from rashomon.harness.clusters import replica_processes
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.executables.listening_ports import Listener
+from rashomon.harness.systems.place import Programs
 from rashomon.start_files import erlang
 from rashomon.start_files.procfile import PastedLine
 from rashomon.start_lines.network import SharedLocalhost
@@ -15,6 +21,10 @@ from rashomon.start_lines.servers import ListeningProcess, find_server
 from rashomon.start_lines.steps import is_own_process
 
 _IDLE_CPU_SECONDS = 0.1
+
+
+_READS_OF_INPUT = ("0 0x0 ", "63 0x0 ")
+"""How `/proc/PID/syscall` begins during `read(0, ...)`, on x86-64 and on ARM64."""
 
 
 class TrialProcesses:
@@ -96,3 +106,33 @@ class CpuActivity:
         earlier_seconds = self._last_seconds
         self._last_seconds = self._cpu_seconds()
         return self._last_seconds - earlier_seconds < _IDLE_CPU_SECONDS
+
+
+# The standard input of a line that is not yet known to be a replica or a step.
+#
+# A server with a console would stop at the end of its input. Any other line that waits for input expects the following lines.
+
+
+class TrialInput:
+    """An empty named pipe, which stays open until `close` is called."""
+
+    def __init__(self, directory: Path) -> None:
+        self._path = directory.resolve() / f"input-{secrets.token_hex(4)}"
+        os.mkfifo(self._path)
+        self._writer = self._path.open("r+b", buffering=0)
+
+    def given_to(self, programs: Programs) -> Programs:
+        command = ["bash", "-c", 'exec "$@" < "$0"', str(self._path), *programs.commands["line"]]
+        return replace(programs, commands={"line": command})
+
+    def is_awaited(self, pids: Sequence[int]) -> bool:
+        """Return whether the main thread of one of the processes is blocked in a read of this input."""
+        for pid in pids:
+            with suppress(OSError):  # the process has exited
+                is_reading = Path(f"/proc/{pid}/syscall").read_text("ascii").startswith(_READS_OF_INPUT)
+                if is_reading and replica_processes.open_files(pid).get(0) == str(self._path):
+                    return True
+        return False
+
+    def close(self) -> None:
+        self._writer.close()

@@ -40,9 +40,8 @@ from rashomon.secrets.redact import redact
 from rashomon.start_files import erlang
 from rashomon.start_files.lessons import Lessons, NewLesson
 from rashomon.start_files.line_errors import REDIRECTION, LineErrors, abridged
-from rashomon.start_files.line_processes import CpuActivity, TrialProcesses
+from rashomon.start_files.line_processes import CpuActivity, TrialInput, TrialProcesses
 from rashomon.start_files.procfile import CONSOLE_ADVICE, PastedLine, env_file_of, separate_commands
-from rashomon.start_files.trial_input import TrialInput
 from rashomon.start_files.whole_clusters import (
     SeveralServers,
     has_listening_child,

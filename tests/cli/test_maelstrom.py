@@ -18,7 +18,7 @@ from inline_snapshot import snapshot
 
 import rashomon
 from rashomon.cli.maelstrom.commands import CHALLENGES
-from rashomon.cli.maelstrom.nemesis import VARIANTS_BY_FAULT, usable_variants
+from rashomon.cli.maelstrom.flags import VARIANTS_BY_FAULT, usable_variants
 from rashomon.cli.main import main
 from rashomon.faults.schedule import plan_injections
 from rashomon.harness.campaign.load import load_campaign

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.examples.candidates import GuessedLines
 from rashomon.examples.commands import find_commands
 from rashomon.examples.curl import find_examples
-from rashomon.examples.guesses import GuessedLines
 from rashomon.examples.labelled_file import best_guesses, format_file
 from rashomon.examples.labels import has_labels, read_labelled
 from rashomon.examples.lines import LabelledLines

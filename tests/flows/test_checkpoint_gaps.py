@@ -15,7 +15,7 @@ from rashomon.flows.recordings.replay import RecordingReplay
 from rashomon.flows.recordings.search import CoverageLedger
 from rashomon.flows.recordings.stages import StageFinder
 from rashomon.harness.clusters.executables.statements import Statement
-from rashomon.harness.systems.http.recording import RecordingSettings
+from rashomon.harness.systems.http.flows import RecordingSettings
 from tests.support.har_entries import entry, recording_of, reply
 
 

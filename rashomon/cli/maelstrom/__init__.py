@@ -3,7 +3,6 @@
 commands.py      the subcommands `test`, `challenge` and `serve`
 flags.py         the options of the subcommands, their parsed `MaelstromSettings`, and the detection of typographic dashes
 translation.py   from the settings to a campaign
-nemesis.py       from `--nemesis` to the campaign's faults
 execution.py     saves the campaign, runs it, and prints logs and messages during a run
 shrinking.py     shrinks a run with a violation
 """

@@ -8,8 +8,13 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from rashomon.cli.maelstrom.flags import MaelstromSettings, NodeProgram
-from rashomon.cli.maelstrom.nemesis import VARIANTS_BY_FAULT, campaign_faults, usable_variants
+from rashomon.cli.maelstrom.flags import (
+    VARIANTS_BY_FAULT,
+    MaelstromSettings,
+    NodeProgram,
+    campaign_faults,
+    usable_variants,
+)
 from rashomon.harness.errors import BadInput
 from rashomon.harness.sources import MAELSTROM, source_of
 from rashomon.harness.workloads import WORKLOADS

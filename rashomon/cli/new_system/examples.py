@@ -17,11 +17,10 @@ from rashomon.cli.new_system.clients import NewClient
 from rashomon.cli.new_system.replicas import ReplicaSetup
 from rashomon.cli.new_system.templates import DELETES, draft_description
 from rashomon.cli.output.echo import echo
-from rashomon.examples.candidates import admit_ordinary_keys
+from rashomon.examples.candidates import GuessedLines, admit_ordinary_keys
 from rashomon.examples.commands import find_commands
 from rashomon.examples.curl import FoundExamples, find_examples
 from rashomon.examples.example import CommandExample, Example
-from rashomon.examples.guesses import GuessedLines
 from rashomon.examples.labelled_file import sample_file
 from rashomon.examples.labels import OPERATOR_LINE, has_labels, read_labelled, remarks_on_ignored_labels
 from rashomon.examples.learning import LearnedDescription, Lesson, learn

@@ -50,7 +50,7 @@ from rashomon.harness.engine.exchanges import ends_of
 from rashomon.harness.engine.traffic import MIN_QUIET_SECONDS, RequestTraffic
 from rashomon.harness.history.operations import grouped
 from rashomon.harness.history.request_steps import name_of
-from rashomon.harness.systems.http.recording import RecordingSettings
+from rashomon.harness.systems.http.flows import RecordingSettings
 
 _RETRY_SECONDS = 0.5
 _IDLE_SECONDS = 1.1

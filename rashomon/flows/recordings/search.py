@@ -74,7 +74,7 @@ from rashomon.harness.history.flow_trials import (
 from rashomon.harness.history.request_steps import name_of
 from rashomon.harness.systems.client import RequestId
 from rashomon.harness.systems.hashed_secrets import redact_json, redact_rows
-from rashomon.harness.systems.http.recording import RecordingSettings
+from rashomon.harness.systems.http.flows import RecordingSettings
 from rashomon.harness.systems.http.steps import redact_url
 from rashomon.harness.text import counted, join_names
 from rashomon.node.registry import unknown_name

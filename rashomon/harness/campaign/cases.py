@@ -244,7 +244,7 @@ def _parse_mix(content: Mapping[str, Any]) -> FaultStream:
     for number, part in enumerate(parts):
         choice, schedule = _parse_choice(part)
         if schedule:
-            raise validation_error(f"{sorted(schedule)[0]} belongs next to `mix`, not inside it", "mix", number)
+            raise validation_error(f"{min(schedule)} belongs next to `mix`, not inside it", "mix", number)
         choices.append(choice)
     if "weight" in content:
         raise validation_error(

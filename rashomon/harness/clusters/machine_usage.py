@@ -17,6 +17,9 @@ _MEMORY_FILES = (
 """The names of the limit, the use and the reclaimable cache, in versions 2 and 1 of control groups."""
 
 
+_OVERLOAD_PER_CPU = 3.0
+
+
 class CpuPool(NamedTuple):
     """Cores that this process shares with others: those of the machine, or the quota of a control group."""
 
@@ -83,3 +86,15 @@ def _number(file: Path) -> int:
 
 def _counters(file: Path) -> dict[str, int]:
     return {name: int(value) for name, value, *_ in map(str.split, file.read_text("ascii").splitlines())}
+
+
+# Describes the load of this machine, so that a timeout on a slow machine is not blamed on a part of the cluster.
+
+
+def is_overloaded() -> bool:
+    """Return whether, during the last minute, several processes were waiting for each CPU."""
+    return os.getloadavg()[0] > _OVERLOAD_PER_CPU * (os.cpu_count() or 1)
+
+
+def describe_load() -> str:
+    return f"load average {os.getloadavg()[0]:.1f}, CPUs: {os.cpu_count() or 1}"

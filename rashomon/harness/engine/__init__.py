@@ -6,7 +6,7 @@ The path of an operation:
 2. `workloads/client_process.py` records an `invoke` event, chooses a replica, and yields a request to send the
    operation.
 3. The runtime delivers the request. For a real cluster, `engine/runtime.py` calls the system's client:
-   `systems/builtin_client.py` for built-in replicas, or `systems/external_client.py` for a user's class, which runs in
+   `systems/builtin_replicas.py` for built-in replicas, or `systems/external_client.py` for a user's class, which runs in
    a separate process. For a simulated cluster, `simulation/simulator/runtime.py` schedules the request on the event
    loop.
 4. A built-in replica receives the request in `node/app.py`, and `node/runtime.py` calls the protocol. The reply is held

@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, Field, field_validator, model_validator
 
 from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.harness.fault_catalog import FAULTS, make_fault, with_implied_options
 from rashomon.harness.history.sql_levels import PRIMARY
 from rashomon.harness.spec.accept import AcceptEntry
 from rashomon.harness.spec.run import ConsistencyModel
@@ -23,9 +24,8 @@ from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
 from rashomon.harness.systems.sql.description import SqlDescription
 from rashomon.harness.systems.start_lines.lines import FailedRestart, StartLines
-from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.yaml_document import Document, validation_error
-from rashomon.node.registry import unknown_name
+from rashomon.node.registry import UnknownName, unknown_name
 
 _PLACEHOLDER_SCRIPT = re.compile(r"(exec +)?(sleep +[\w.]+|tail +-f +/dev/null)")
 """Matches a script that only waits, such as `exec sleep infinity`."""
@@ -629,3 +629,28 @@ def reports_leader_role(leader_role: Any, replica: str, reported: Any) -> bool:
     """Return whether a replica's reported role is `leader_role`, which may contain `$ME` or list a value for each replica."""
     expected = leader_role[int(replica[1:]) - 1] if isinstance(leader_role, list) else leader_role
     return str(reported).lower() == str(expected).replace("$ME", replica).lower()
+
+
+# The key `survives` of a system description: the faults that `rashomon explore` tries in addition to its defaults.
+
+
+def parse_survived_faults(items: list[Any]) -> list[tuple[str, dict[str, Any]]]:
+    """Return the name and the options of each fault in a list. Raises `ValidationError` if an item is invalid."""
+    faults = []
+    for index, item in enumerate(items):
+        named = {item: {}} if isinstance(item, str) else item
+        if not (isinstance(named, dict) and [type(options) for options in named.values()] == [dict]):
+            sentence = (
+                f"{item!r:.60} is not a fault: write a name, or a name with options as in `restart: {{signal: INT}}`"
+            )
+            raise validation_error(sentence, index)
+        ((name, options),) = named.items()
+        try:
+            if name not in FAULTS.paths:  # reading a description must not import a user's class
+                raise unknown_name("built-in fault", str(name), FAULTS.paths)
+            options = with_implied_options(name, options)
+            make_fault(name, options)
+        except UnknownName as error:
+            raise validation_error(error, index) from error
+        faults.append((name, options))
+    return faults

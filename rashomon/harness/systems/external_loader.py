@@ -23,7 +23,12 @@ from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.command.client import CommandClient
 from rashomon.harness.systems.command.description import CommandOperation
 from rashomon.harness.systems.compose.system import ComposeSystem
-from rashomon.harness.systems.description import Description, program_without_here, reject_common_errors
+from rashomon.harness.systems.description import (
+    Description,
+    parse_survived_faults,
+    program_without_here,
+    reject_common_errors,
+)
 from rashomon.harness.systems.executables.templates import placeholders_in
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.http.client import DescribedHttpClient
@@ -36,7 +41,6 @@ from rashomon.harness.systems.sql.client import DescribedSqlClient
 from rashomon.harness.systems.sql.description import SqlOptions, option_fields
 from rashomon.harness.systems.start_lines.lines import replica_lines
 from rashomon.harness.systems.start_lines.system import StartLinesSystem
-from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.systems.system import SystemOptions
 from rashomon.harness.text import no_effect
 from rashomon.harness.yaml_document import Document, DocumentError, KeyPath, explain, read_document

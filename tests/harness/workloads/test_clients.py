@@ -18,7 +18,7 @@ from rashomon.harness.engine.runtime import ThreadRuntime, drive
 from rashomon.harness.history.events import Event, HistoryWriter, read_history
 from rashomon.harness.history.validate import validate
 from rashomon.harness.spec.run import ClientsSpec
-from rashomon.harness.systems.builtin_client import HttpClient
+from rashomon.harness.systems.builtin_replicas import HttpClient
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.workloads.client_process import Result, send_with_retries
 from rashomon.harness.workloads.pacing import next_process

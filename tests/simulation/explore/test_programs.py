@@ -11,7 +11,7 @@ import yaml
 from click.testing import CliRunner, Result
 
 from rashomon.cli.explore_simulated import load_simulated_cases
-from rashomon.cli.maelstrom.nemesis import campaign_faults
+from rashomon.cli.maelstrom.flags import campaign_faults
 from rashomon.cli.main import main
 from rashomon.harness.spec.run import RunSpec
 from rashomon.simulation.explore.simulate_and_check import check_run

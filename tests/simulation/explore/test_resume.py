@@ -16,7 +16,7 @@ from rashomon.cli.main import main
 from rashomon.harness.explore.saved_searches import read_searches
 from rashomon.home.catalog import read_exploration
 from rashomon.home.entry import ResultEntry
-from rashomon.home.findings import FindingTracker
+from rashomon.home.overview import FindingTracker
 from rashomon.simulation.explore.exploration import Exploration
 from rashomon.simulation.explore.resume import MAX_REGRESSION_SEEDS
 from rashomon.simulation.generate.run import GENERATOR_VERSION

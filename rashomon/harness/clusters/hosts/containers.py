@@ -35,7 +35,7 @@ from rashomon.harness.clusters.hosts.docker.layout import (
     with_ports,
 )
 from rashomon.harness.clusters.hosts.host import LogTimes
-from rashomon.harness.clusters.machine_load import describe_load
+from rashomon.harness.clusters.machine_usage import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
 from rashomon.harness.errors import NOTICES
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas

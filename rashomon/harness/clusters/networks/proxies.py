@@ -23,7 +23,7 @@ from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_s
 from rashomon.harness.clusters.children import READY_SECONDS, Children
 from rashomon.harness.clusters.executables.forward import has_port
 from rashomon.harness.clusters.executables.inside import WEB_PROXY
-from rashomon.harness.clusters.machine_load import describe_load, is_overloaded
+from rashomon.harness.clusters.machine_usage import describe_load, is_overloaded
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line

@@ -17,7 +17,7 @@ from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_s
 from rashomon.harness.clusters.children import READY_SECONDS
 from rashomon.harness.clusters.hosts.containers import Containers
 from rashomon.harness.clusters.hosts.docker.layout import API_PORT, PROXY_CLI, TOXIPROXY, listen_port
-from rashomon.harness.clusters.machine_load import describe_load
+from rashomon.harness.clusters.machine_usage import describe_load
 from rashomon.harness.clusters.networks.network import ping
 from rashomon.harness.clusters.networks.proxies import ProxiedLinks
 from rashomon.harness.systems.death import last_line

@@ -1,7 +1,6 @@
 """Gives programs a private view of this machine's files, which `clusters/executables/private_files.py` mounts.
 
     views.py          the directories of each view
-    placeholders.py   finds the directories that a view copies, so that they can be renamed without root
 
 Each start line has its own view, because its data may be anywhere. Scripts and clients otherwise share one view for the
 whole cluster (`clusters/networks/namespaces.py`): their data belongs in the cluster's directory, and a file elsewhere may

@@ -20,7 +20,7 @@ from rashomon.harness.report.headline import headline, read_shown_findings, why_
 from rashomon.harness.report.narration.narrator import Fields, Line
 from rashomon.harness.report.narration.overview import narrate_overview
 from rashomon.harness.report.operations import DisplayedOperation, display_operation, pair_leniently
-from rashomon.harness.report.performance import performance_figures
+from rashomon.harness.report.page_data import performance_figures
 from rashomon.harness.report.run_directory import DAMAGED_DATA, RunDirectory, read_run_directory
 from rashomon.harness.report.summary import failover_time, for_display, longest_outage, reason_lines, system_name
 from rashomon.harness.report.text import format_date, format_seconds, format_time, plain_text, shorten_with_length

@@ -17,9 +17,8 @@ from rashomon.harness.systems.executables.http_templates import OperationTemplat
 from rashomon.harness.systems.executables.templates import is_statement, placeholders_in, strings_in
 from rashomon.harness.systems.http import creation
 from rashomon.harness.systems.http.flow_verdicts import RefusedResponse
-from rashomon.harness.systems.http.flows import CommandStep, Flow
+from rashomon.harness.systems.http.flows import CommandStep, Flow, RecordingSettings
 from rashomon.harness.systems.http.operation import HttpOperation
-from rashomon.harness.systems.http.recording import RecordingSettings
 from rashomon.harness.systems.http.request import Headers, HttpRequest, media_type_of, stated_type
 from rashomon.harness.systems.setup_requests import setup_function
 from rashomon.harness.workloads import workloads_with_operation

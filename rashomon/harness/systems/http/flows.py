@@ -1,10 +1,11 @@
-"""The schema of a flow in the `http` section of a system description. `flows/races.py` searches flows for races."""
+"""The schema of a flow or a recording in the `http` section of a system description. `flows/` searches them for races."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
 from itertools import combinations_with_replacement
+from pathlib import PurePath
 from typing import Annotated, Any, NamedTuple
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_validator
@@ -13,7 +14,7 @@ from rashomon.harness.systems.assertion import ServiceCommand
 from rashomon.harness.systems.description_part import DescriptionPart
 from rashomon.harness.systems.executables.templates import select_or_none
 from rashomon.harness.systems.http.flow_verdicts import KnownFinding
-from rashomon.harness.systems.http.request import HttpRequest, ValueSource, check_saved_names
+from rashomon.harness.systems.http.request import FilePath, HttpRequest, ValueSource, check_saved_names
 from rashomon.harness.yaml_document import to_list, validation_error
 from rashomon.node.registry import unknown_name
 
@@ -225,3 +226,35 @@ class Flow(FlowSettings):
                     f"a command gets {{{name}}} as an environment variable: write ${name}", *place, "run"
                 )
         return self
+
+
+# The schema of `recording` in the `http` section of a system description. `flows/recordings/` searches it for races.
+
+
+class RecordingSettings(FlowSettings):
+    """HAR files whose requests are searched for races. A file name or a list of them is short for `files`."""
+
+    files: Annotated[list[FilePath], BeforeValidator(to_list)] = Field(
+        min_length=1, description="The HAR files. Their requests are merged by time."
+    )
+    origins: Annotated[list[str], BeforeValidator(to_list)] = Field(
+        default=[],
+        description="The origins in the files whose requests are replayed, such as `localhost:3001`. By default, each "
+        "file has one: the origin that receives writes, preferably at the port that the Compose file publishes.",
+    )
+    skip: Annotated[list[str], BeforeValidator(to_list)] = Field(
+        default=[],
+        description="Requests that are replayed, but neither tested nor required to work, such as `POST /search`. "
+        "`*` matches any text.",
+    )
+    keep_ids: bool = Field(default=False, description="Leaves the sequences unchanged, as for a database observer.")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _is_mapping(cls, given: Any) -> Any:
+        return given if isinstance(given, dict) else {"files": given}
+
+    @property
+    def name(self) -> str:
+        """The name under which the option `flow` selects the recording."""
+        return "+".join(PurePath(file).name for file in self.files)
