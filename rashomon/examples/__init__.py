@@ -1,8 +1,8 @@
 """Learns the `http` or `command` section of a description from the commands in a text file, for `rashomon init --examples`.
 
 The experiments read only labelled lines (`lines.py`). `labels.py` takes them from a file that has labels. For any other text,
-`curl.py` and `commands.py` find the examples, `candidates.py` proposes several lines for each label, and `labelled_file.py` writes
-the best ones for the user to correct. `sender.py` and `command_sender.py` send the requests.
+`curl.py` and `commands.py` find the examples, `candidates.py` proposes several lines for each label, and `labelled_file.py`
+writes the best ones for the user to correct. `sender.py` and `command_sender.py` send the requests.
 
 Design decisions:
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.examples import progress
+from rashomon.examples.sender import Progress
 from rashomon.harness.clusters import waiting
 from tests.support.imitated_cluster import SERVERS, ImitatedCluster
 from tests.support.waiting import wait_for
@@ -137,8 +137,8 @@ def test_an_unused_line_gets_its_reason(learn, tmp_path, monkeypatch):
 
 def test_a_long_wait_is_shown(monkeypatch, caplog):
     monkeypatch.setattr(waiting, "_NOTICE_SECONDS", 0.0)
-    monkeypatch.setattr(progress, "_POLL_SECONDS", 0.01)
-    shown = progress.Progress()
+    monkeypatch.setattr("rashomon.examples.sender._POLL_SECONDS", 0.01)
+    shown = Progress()
     with shown.shown():
         shown.begin("n1 was killed")
         wait_for(lambda: "n1 was killed" in caplog.text)

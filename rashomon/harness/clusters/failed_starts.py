@@ -78,7 +78,7 @@ def keep(
         (path / _FACTS).write_text(json.dumps(facts), "utf-8")
     except (ClusterError, OSError):
         return None  # do not hide the error of the start itself
-    _remove((by_hand,), own=False)
+    _remove([start for start in failed_starts() if start.folder == directory and start.by_hand == by_hand], own=False)
     for old in sorted(_root().iterdir())[:-_MAX_STARTS]:
         shutil.rmtree(old, ignore_errors=True)
     return FailedStart(path, directory, title, by_hand, services)
@@ -100,26 +100,20 @@ def forget(own: bool = False) -> list[FailedStart]:
     A campaign may continue with a working system after another system has failed to start. The logs of that failure
     must remain available.
     """
-    return _remove((True, False), own)
+    here = current_directory()
+    return _remove([start for start in failed_starts() if start.folder == here], own)
 
 
 def forget_notes() -> bool:
     """Remove the markers of a failed `rashomon up` in the current directory, but keep the logs. Returns whether there
     was a marker.
     """
-    return bool(_remove((True,), own=True))
-
-
-def _remove(by_hand: Sequence[bool], own: bool) -> list[FailedStart]:
-    """Remove the starts of this directory that have one of these values of `by_hand`. Only `own` includes this process's."""
     here = current_directory()
-    removed = [
-        start
-        for start in failed_starts()
-        if start.folder == here
-        and start.by_hand in by_hand
-        and (own or not start.path.name.endswith(f"-{os.getpid()}"))
-    ]
+    return bool(_remove([start for start in failed_starts() if start.folder == here and start.by_hand], own=True))
+
+
+def _remove(starts: Sequence[FailedStart], own: bool) -> list[FailedStart]:
+    removed = [start for start in starts if own or not start.path.name.endswith(f"-{os.getpid()}")]
     for start in removed:
         shutil.rmtree(start.path, ignore_errors=True)
     return removed
