@@ -230,13 +230,16 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
     changed_programs = partial(_changed_programs, current=fresh, subjects=subjects, results=results)
     same_files = (search for search in searches if search[1].fingerprint == fresh.fingerprint)
     matching = next((search for search in same_files if not changed_programs(search[1])), None)
+    same_cases = [search for search in searches if has_same_cases(search[1])]
     if matching:
         _require_unused(matching[0])
+    if matching in same_cases[1:]:  # a change was reverted, and the older search lacks the findings of the later ones
+        _add_earlier_findings(same_cases[0][1], _carry_over(matching[1], fresh, subjects, matching[0]))
+        matching = None
     if searches:
         directory, saved = matching or searches[0]
         if not matching:
             reason = _describe_mismatch(saved, fresh, changed_programs(saved))
-            same_cases = [search for search in searches if has_same_cases(search[1])]
             for place, previous in (same_cases or ([] if is_selection else searches))[:1]:
                 _require_unused(place)
                 fresh.earlier_findings = _carry_over(previous, fresh, subjects, place)
@@ -263,6 +266,13 @@ def find_resumption(subjects: Sequence[Subject], results: Path, *, is_selection:
     if resumption.directory and not resumption.regressions and Search.is_finished(subjects, resumption.state):
         return Resumption(fresh, notes=[*notes, f"the search in {resumption.directory} is finished"])
     return resumption
+
+
+def _add_earlier_findings(state: SearchState, added: Sequence[EarlierFinding]) -> None:
+    """Add findings to a state. They replace its records of the same findings, whose repeats tested other code."""
+    choices = [earlier.finding.best.choice for earlier in added]
+    others = (earlier for earlier in state.earlier_findings if earlier.finding.best.choice not in choices)
+    state.earlier_findings = [*added, *others]
 
 
 def _require_unused(directory: Path) -> None:
