@@ -135,7 +135,7 @@ def test_a_bug_is_found_accepted_and_fixed_and_then_guards_pull_requests(tmp_pat
     assert "conclusive repeats that its rate requires" in project.shell(check)
 
     project.shell("git revert --no-edit HEAD")
-    assert "lost write" in project.shell(check, code=1)
+    assert "violation (expected: valid): A write was lost" in project.shell(check, code=1)
     assert "<failure" in (project.root / "results/regressions/junit.xml").read_text()
 
 
