@@ -191,7 +191,16 @@ def test_the_other_reasons_for_setting_a_run_aside():
 
 def test_what_a_result_contributes():
     result = result_of("violation", anomalies=["lost write"])
-    assert ExecutedRun.from_result(result, "load") == ("seed 7", "violation", "why", ["lost write"], (), "load", False)
+    assert ExecutedRun.from_result(result, "load") == (
+        "seed 7",
+        "violation",
+        "why",
+        ["lost write"],
+        (),
+        "load",
+        False,
+        1,
+    )
     assert ExecutedRun.from_result(result_of("unknown", error="no space")).verdict == "failed"
     assert ExecutedRun.from_result(result_of("valid", interrupted=True)).is_disqualified
 
