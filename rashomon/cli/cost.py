@@ -127,7 +127,9 @@ def measure(variant: Variant, function: str, replicas: int, ocean_ms: float) -> 
         except RunFailed:
             return None
 
-    cost, near, ocean = measure_cost(variant, function, replicas), latency(NEAR_MS), latency(ocean_ms)
+    cost = measure_cost(variant, function, replicas)
+    near = latency(NEAR_MS)
+    ocean = latency(ocean_ms)
     depends_on_timer = {
         "round_trips": cost.delays_depend_on_timer,
         "messages": cost.messages_depend_on_timer,

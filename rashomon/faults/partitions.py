@@ -392,7 +392,8 @@ class Partition(Fault):
         label: str = options.shape
         if options.has_ends:
             between = links_between_ends(options, context.cluster, random)
-            label, cut = "links", Cut(set(between), [link.target for link in between], options.ends)
+            label = "links"
+            cut = Cut(set(between), [link.target for link in between], options.ends)
         elif options.sides:
             cut = self._cut_between_sides(context, random)
         elif label != "clients" and named_containers(options.target, services_of(context.cluster)):

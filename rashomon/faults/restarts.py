@@ -317,7 +317,8 @@ class Upgrade(Restart):
 
     def _measure_start(self, cluster: RestartableCluster, step: dict[str, Any]) -> None:
         replica = step["replica"]
-        command, has_options = "; ".join(cluster.command_lines(replica)), cluster.runs_with(replica, self.options.to)
+        command = "; ".join(cluster.command_lines(replica))
+        has_options = cluster.runs_with(replica, self.options.to)
         if cluster.state(replica) != "down":
             step.update(new_command=command, has_new_options=has_options)
 

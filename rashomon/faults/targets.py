@@ -395,7 +395,8 @@ def _choose_by_role(
     if not roles and cluster.leader_role is None:
         chosen, note = order[0], "no single replica acknowledged the writes, so any replica"
     elif not candidates and target == "follower" and others:
-        chosen, note = others[0], "no follower responded, so a replica that does not claim to be the leader was chosen"
+        chosen = others[0]
+        note = "no follower responded, so a replica that does not claim to be the leader was chosen"
     elif not candidates:
         reason = f"no {target} found" if roles else "no replica reported its role"
         chosen, note = order[0], f"{reason}, so any replica"

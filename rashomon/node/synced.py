@@ -80,7 +80,8 @@ def content_as_synced(file: Path) -> bytes | None:
     """
     names, sizes = _record_directories(file.parent)
     try:
-        content, record = file.read_bytes(), (sizes / str((names / file.name).stat().st_ino)).read_bytes()
+        content = file.read_bytes()
+        record = (sizes / str((names / file.name).stat().st_ino)).read_bytes()
     except OSError:
         return None
     synced_bytes, checksum = _RECORD.unpack_from(record)

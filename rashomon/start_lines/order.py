@@ -202,7 +202,8 @@ class OrderedReplicas(ReplicaSet):
 
     def _open_ports(self, replica: str) -> set[int]:
         """Return the ports on which a replica listens, without those that the kernel has chosen."""
-        stated, random = self._lines_system.line_of(replica).ports, self._network.random_ports(replica)
+        stated = self._lines_system.line_of(replica).ports
+        random = self._network.random_ports(replica)
         ports = (listener.port for listener in self._network.listeners(replica))
         return {port for port in ports if port in stated or port not in random}
 

@@ -84,6 +84,7 @@ def find_server(supervisor: int, inodes: Collection[int]) -> ListeningProcess | 
     for files in files_by_pid.values():
         if files.get(0, "").startswith("pipe:") and files[0] in outputs:
             outputs.update(files.values())
-    directory, environment = replica_processes.directory_of(pid), replica_processes.environment_of(pid)
+    directory = replica_processes.directory_of(pid)
+    environment = replica_processes.environment_of(pid)
     user = replica_processes.other_user_of(pid)
     return ListeningProcess(arguments, directory, environment, set(map(Path, outputs)), user)

@@ -102,15 +102,11 @@ class PostgreSQL(ResponseTimeouts):
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         values: tuple[str, ...]
-        statement, values = (
-            f"UPDATE {self.table} SET value = %s WHERE key = %s AND value = %s",
-            (json.dumps(new), key, json.dumps(old)),
-        )
+        statement = f"UPDATE {self.table} SET value = %s WHERE key = %s AND value = %s"
+        values = (json.dumps(new), key, json.dumps(old))
         if old is None:
-            statement, values = (
-                f"INSERT INTO {self.table} VALUES (%s, %s) ON CONFLICT DO NOTHING",
-                (key, json.dumps(new)),
-            )
+            statement = f"INSERT INTO {self.table} VALUES (%s, %s) ON CONFLICT DO NOTHING"
+            values = (key, json.dumps(new))
         with self.limit(self.primary), committing():
             return self.primary.execute(statement, values).rowcount == 1
 

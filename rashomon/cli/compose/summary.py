@@ -28,7 +28,8 @@ def _describe(service: ComposeService, role: Role) -> str:
 
 def describe_choice(guess: Guess, replicas: Group, is_guessed: bool) -> Iterator[str]:
     """Yield the sentences that name the replicas, and the other likely choices."""
-    names, count = join_names([service.name for service in replicas]), counted(size_of(replicas), "replica")
+    names = join_names([service.name for service in replicas])
+    count = counted(size_of(replicas), "replica")
     if is_guessed and not guess.is_certain:
         yield f"Cannot tell which service the clients should talk to, and chose {names} ({count})."
     else:

@@ -277,7 +277,8 @@ def is_synchronous(call: SuspendedCall, flags: int) -> bool:
 def describe_write(call: SuspendedCall, offset: int, flags: int) -> WriteCall:
     """Describe one of the `WRITES` or `COPIES`, given the state of its descriptor."""
     number, arguments, options = call.number, call.arguments, _options_of(call)
-    length, position = arguments[4 if number in COPIES else 3 if number == Syscall.SENDFILE else 2], _NO_OFFSET
+    length = arguments[4 if number in COPIES else 3 if number == Syscall.SENDFILE else 2]
+    position = _NO_OFFSET
     if number in (Syscall.WRITEV, Syscall.PWRITEV, Syscall.PWRITEV2):
         length = sum(_read_words(call, arguments[1], 2 * min(length, _MAX_BUFFERS))[1::2])
     if number in (Syscall.PWRITE64, Syscall.PWRITEV, Syscall.PWRITEV2):

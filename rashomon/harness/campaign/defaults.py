@@ -363,7 +363,9 @@ def with_system_promises(case: RunSpec, system: System) -> Named:
 
     The campaign may not set an option in both places, because the checker would then expect more than the client asks for.
     """
-    workload, workload_class, name = case.workload, WORKLOADS[case.workload.name], short_name(case.system.name)
+    workload = case.workload
+    workload_class = WORKLOADS[case.workload.name]
+    name = short_name(case.system.name)
     options = dict(workload.options)
     if system.workload_defaults.get("single_queue") and not options.get("single_queue", True):
         raise validation_error(f"the requests of {name} have no {{key}}: remove `single_queue`", "workloads")

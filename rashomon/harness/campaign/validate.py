@@ -418,7 +418,8 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
 
 def fault_context(case: RunSpec, system: System) -> RunContext:
     """Return the facts from which a fault decides whether it works in a case."""
-    parts, hits_packets = case.part_by_replica if case.parts else {}, uses_network_namespaces(case.cluster, system)
+    parts = case.part_by_replica if case.parts else {}
+    hits_packets = uses_network_namespaces(case.cluster, system)
     context = run_context(case.cluster, case.replica_names, system, short_name(case.system.name), parts, hits_packets)
     if case.cluster_kind != context.cluster_kind:
         context = replace(context, capabilities=case.cluster_kind)

@@ -181,7 +181,8 @@ class CausalGraph:
         for node in self.nodes:
             if node.read is NO_VALUE or node.read is None:
                 continue
-            source, write = self._writes_by_value.get((node.key, node.read)), failed.get((node.key, node.read))
+            source = self._writes_by_value.get((node.key, node.read))
+            write = failed.get((node.key, node.read))
             if source is not None and not precedes(node.operation, source.operation):
                 node.source = None if source is node else source
                 continue

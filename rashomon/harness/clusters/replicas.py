@@ -562,7 +562,9 @@ class ReplicaSet:
         """Describe the exit of a replica, or return None if the replica is not down."""
         if self.state(replica) != "down":
             return None
-        code, log, system = self.host.exit_code(replica), self.host.end_of_log(replica), self.system
+        code = self.host.exit_code(replica)
+        log = self.host.end_of_log(replica)
+        system = self.system
         death = describe_death(replica, code, log, system.harmless_exit_codes, system.quoted_lines)
         if self._options_at_start.get(replica, {}) not in self._working_options:
             death = death._replace(doubt=death.doubt or _UNTESTED_OPTIONS)

@@ -81,7 +81,8 @@ class ClusterScripts:
             return problem
         if name not in system.cluster_scripts:
             return ""
-        place, deadline = replicas.places[replicas.names[0]], timing.monotonic() + replicas.ready_seconds
+        place = replicas.places[replicas.names[0]]
+        deadline = timing.monotonic() + replicas.ready_seconds
         programs = replace(self._programs(place, system.cluster_scripts[name]), folder=place.folder.parent, user="")
         reported: ScriptResult | None = None
         notices = WaitNotices()

@@ -162,9 +162,11 @@ class Supervisor:
         if (may_recover or not is_unhealthy) and time.monotonic() < self._started_at[name] + seconds:
             self._notices.report(lambda: f"{self._title(name)} did not {goal} yet ({self._last_problem(name)})")
             return False
-        problem, advice = f"did not {goal} within {seconds:.0f} s", "fix the service, or raise `ready_seconds`"
+        problem = f"did not {goal} within {seconds:.0f} s"
+        advice = "fix the service, or raise `ready_seconds`"
         if is_unhealthy and name not in self._early_exits:
-            problem, advice = "is unhealthy", "fix the service or its `healthcheck`, or raise `start_period`"
+            problem = "is unhealthy"
+            advice = "fix the service or its `healthcheck`, or raise `start_period`"
         raise ClusterError(f"{self._title(name)} {problem} ({self._last_problem(name)}): {advice}", replica=name)
 
     def _last_problem(self, name: str) -> str:

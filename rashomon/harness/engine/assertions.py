@@ -115,7 +115,8 @@ def check_assertions(
             verdict, text, _ = _final_outcome(name, attempts[name], seconds)
             is_decided = verdict == "valid" or (verdict == "violation" and not assertion.retry)
             if verdict == "violation" and doubt:
-                verdict, text = "unknown", f'the assertion "{name}" failed, but the system may not be at fault: {doubt}'
+                verdict = "unknown"
+                text = f'the assertion "{name}" failed, but the system may not be at fault: {doubt}'
             if is_decided or is_last or result.exit_code in (None, *_CANNOT_EXECUTE):
                 history.append(assertion_event(name, verdict, text))
                 del pending[name]
@@ -194,7 +195,8 @@ def _outcome(name: str, assertion: Assertion, result: ScriptResult, seconds: flo
     before, is_complete, errors = printed.rpartition(_END)
     is_grep = _FINAL_GREP in errors or (isinstance(assertion.run, list) and _is_printing_grep(assertion.run))
     output, errors = before.split(_BEGIN, 1)[-1].strip(), re.sub(f"{_BEGIN}|{_FINAL_GREP}", "", errors).strip()
-    expected, code = None if assertion.output is None else assertion.output.strip(), result.exit_code
+    expected = None if assertion.output is None else assertion.output.strip()
+    code = result.exit_code
     unchecked = f'the assertion "{name}" could not be checked in {assertion.service}'
     if not is_complete and _NO_SHELL in result.text:
         return _AttemptOutcome(

@@ -344,7 +344,8 @@ class Phases:
         # The simulator checks liveness itself, in `after_healing`.
         liveness_checked = self._spec.cluster_kind.simulates_protocol
         client_timeout_seconds = self._spec.clients.timeout_seconds
-        pings, tasks = LinkPings(self._cluster, self._runtime.now, client_timeout_seconds), self._runtime.tasks()
+        pings = LinkPings(self._cluster, self._runtime.now, client_timeout_seconds)
+        tasks = self._runtime.tasks()
         if not liveness_checked:
             tasks.start("pings", pings.run())
         try:

@@ -93,7 +93,8 @@ class ClientClass(NamedTuple):
         if method is None or method.takes(count):
             return None
         arguments = "steps" if name == "transaction" else arguments
-        called, defined = f"{name}({arguments or _ARGUMENTS[count]})", f"{name}({ast.unparse(method.parameters)})"
+        called = f"{name}({arguments or _ARGUMENTS[count]})"
+        defined = f"{name}({ast.unparse(method.parameters)})"
         return f"{method.path}:{method.line}: clients call {called}, but it is defined as {defined}"
 
 

@@ -174,7 +174,8 @@ class ExternalSystem(System):
             return advice.removeprefix("; ")
         old, new = ({**system.option_variables, "HERE": str(self.path.parent)} for system in (self, upgraded))
         for kind in map(self._kind_of, self.parts or ["n1"]):
-            run, preparation = "\n".join(kind.programs.values()), f"{self.description.setup}\n{kind.prepare}"
+            run = "\n".join(kind.programs.values())
+            preparation = f"{self.description.setup}\n{kind.prepare}"
             if program := missing_program(run, preparation, old, new):
                 return f"not installed: {program} (for {self.path.name}). Install that version, or change `to`"
         return None

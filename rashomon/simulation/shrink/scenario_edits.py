@@ -76,7 +76,8 @@ def single_replica_partitions(allowed: Iterable[str], replicas: Sequence[str]) -
 
 def join_faults(faults: Sequence[ScenarioFault], first: ScenarioFault, second: ScenarioFault) -> list[ScenarioFault]:
     """Return `faults` with `first` and `second` merged into one fault that lasts from the earlier start to the later end."""
-    begin, end = min(first.at_seconds, second.at_seconds), max(first.until_seconds, second.until_seconds)
+    begin = min(first.at_seconds, second.at_seconds)
+    end = max(first.until_seconds, second.until_seconds)
     joined = updated(first, at_seconds=begin, until_seconds=end)
     return [joined if fault is first else fault for fault in faults if fault is not second]
 

@@ -41,7 +41,9 @@ def doubt_empty_start(
     code_by_key: dict[int, int] = {}
     kinds = history.step_kind.copy()
     for step in np.flatnonzero(kinds == READ_VALUE):
-        reader, key, code = history.step_transaction[step], history.step_key[step], history.step_value[step]
+        reader = history.step_transaction[step]
+        key = history.step_key[step]
+        code = history.step_value[step]
         if called_at_by_write.get((key, code), math.inf) > history.returned[reader]:
             kinds[step] = READ_NULL
             if history.called[reader] <= changed_at_by_key.get(key, math.inf):
@@ -75,6 +77,7 @@ def _doubt_empty_lists(history: TransactionHistory, check: Callable[[Transaction
     values = history.step_value - counts[history.step_key] * is_read
     if not positions or (values[is_read] < 0).any():
         return None
-    first, elements = history.first_element - counts.cumsum() + counts, np.delete(history.element_value, positions)
+    first = history.first_element - counts.cumsum() + counts
+    elements = np.delete(history.element_value, positions)
     other = check(replace(history, step_value=values, first_element=first, element_value=elements))
     return None if other.verdict == "violation" else describe_initial_values(list_by_key)

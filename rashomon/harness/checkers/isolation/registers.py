@@ -74,10 +74,8 @@ class Registers:
         """Yield the first occurrence of each register anomaly that is not a dependency cycle, such as an aborted read."""
         history, reads, source = self.history, self.reads, self.source
         has_source = source != NOWHERE
-        reader, writer = (
-            history.step_transaction[reads],
-            np.where(has_source, history.step_transaction[source], NOWHERE),
-        )
+        reader = history.step_transaction[reads]
+        writer = np.where(has_source, history.step_transaction[source], NOWHERE)
         is_own = reader == writer
         for kind, index in first_of_each(
             {
@@ -101,7 +99,8 @@ class Registers:
         """Yield reads that contradict an earlier step of the same transaction on the same key."""
         history = self.history
         steps, groups = self._steps_by_transaction_and_key()
-        is_write, is_null = history.step_kind[steps] == WRITE, history.step_kind[steps] == READ_NULL
+        is_write = history.step_kind[steps] == WRITE
+        is_null = history.step_kind[steps] == READ_NULL
         values = history.step_value[steps]
         latest = latest_in_group(groups, is_write)
         if (missed := np.flatnonzero((latest != NOWHERE) & (is_null | (values != values[latest])))).size:

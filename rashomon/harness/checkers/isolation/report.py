@@ -304,10 +304,8 @@ def _unconfirmed_write(lists: Lists, is_ok: Flags, is_write: Flags) -> str | Non
     is_missed = (history.step_kind == APPEND) & (lists.element_of == NOWHERE)
     is_missed &= last_call(is_ok & ~is_write) > returned
     if (is_register_write := history.step_kind == WRITE).any():
-        is_null, last_seen = (
-            is_ok & (history.step_kind == READ_NULL),
-            last_call(is_ok & (history.step_kind == READ_VALUE)),
-        )
+        is_null = is_ok & (history.step_kind == READ_NULL)
+        last_seen = last_call(is_ok & (history.step_kind == READ_VALUE))
         is_last = is_null & (history.called[history.step_transaction] > last_seen)
         stays_gone = np.bincount(history.step_key[is_last], minlength=len(history.key_names)) >= _MIN_LAST_READS
         is_unconfirmed = (last_seen < returned) | stays_gone[history.step_key]

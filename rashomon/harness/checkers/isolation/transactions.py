@@ -176,7 +176,8 @@ class TransactionHistory:
         """
         has_value = self.step_value == self._code_of(value)
         for step in np.flatnonzero(has_value & (self.step_kind == WRITE)).tolist():
-            key, location = show(self.as_written(step)[1]), self.location(self.transaction_of(step))
+            key = show(self.as_written(step)[1])
+            location = self.location(self.transaction_of(step))
             raise BadHistory(
                 f"{show(value)} is written to {key} ({location}), but is also its initial value, so a read of it is ambiguous: "
                 "write a different value"

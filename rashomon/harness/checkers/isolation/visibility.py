@@ -230,7 +230,8 @@ class _VisibilityGraph:
             for writer in writers:
                 keys_by_writer.setdefault(writer, []).append(key)
         all_writers = [node for node in self._order if node in keys_by_writer]
-        size, sets = min(_BLOCK_SIZE, len(all_writers)) or 1, len(self._order) + len(writes) + _BLOCK_SIZE // 2
+        size = min(_BLOCK_SIZE, len(all_writers)) or 1
+        sets = len(self._order) + len(writes) + _BLOCK_SIZE // 2
         while size > _MIN_BLOCK_SIZE and not self._budget.has_room(2 * sets * size // 7):
             size //= 2
         self._budget.reserve(sets * size // 7)

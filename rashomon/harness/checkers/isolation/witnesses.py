@@ -78,7 +78,8 @@ class Witnesses:
         last_elements = {int(lists.key[element]): element for element in elements[elements != NOWHERE].tolist()}
         related = members | {self._list_reader(element) for element in last_elements.values()}
         is_reader = np.isin(registers.source, steps[history.step_kind[steps] == WRITE])
-        reads, first = registers.reads[is_reader], np.unique(registers.source[is_reader], return_index=True)[1]
+        reads = registers.reads[is_reader]
+        first = np.unique(registers.source[is_reader], return_index=True)[1]
         related |= self._transactions_of(reads[first])
         numbered = {
             write: read

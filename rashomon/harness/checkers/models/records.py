@@ -156,7 +156,8 @@ class Records(EventualModel):
         return self.finding(LOST, lines, [create, proof, read], omission=Omission.of(create, read))
 
     def _explain_unexpected(self, create: HistoryOperation, read: HistoryOperation) -> Finding:
-        value, seen = show(create.value), f"A list of {node_of(read)} contained it at {returned(read)}."
+        value = show(create.value)
+        seen = f"A list of {node_of(read)} contained it at {returned(read)}."
         if create.type == "fail":
             sentence = failed_write_seen(f"The record {value} exists, although creating it failed.", create, seen)
             return self.finding("failed write seen", [sentence], [create, read])

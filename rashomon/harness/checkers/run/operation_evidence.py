@@ -66,7 +66,8 @@ def operations_of_record(record: PairedOperations) -> Operations:
 
 def operations_of_run(history: Sequence[Event]) -> Operations:
     """Return the operations of a run. The first ones may be repeated, which avoids pairing all events of a healthy run."""
-    first, whole = pair_events(history[:_FIRST_EVENTS]), cache(lambda: operations_of_record(pair_events(history)))
+    first = pair_events(history[:_FIRST_EVENTS])
+    whole = cache(lambda: operations_of_record(pair_events(history)))
 
     def operations() -> Iterator[HistoryOperation]:
         completed = successes_of(first.operations)

@@ -74,10 +74,8 @@ class Processes(Host):
     def place(self, place: Place) -> Place:
         children = self._children
         self._log_by_replica[place.replica] = children.log_path(place.replica)
-        directory, ends_with_stdin = (
-            children.directory / place.replica,
-            self._enter is None and not children.is_detached,
-        )
+        directory = children.directory / place.replica
+        ends_with_stdin = self._enter is None and not children.is_detached
         return replace(place, folder=directory, token=children.token, ends_with_stdin=ends_with_stdin)
 
     def start(self, place: Place, system: System) -> None:

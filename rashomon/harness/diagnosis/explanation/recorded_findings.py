@@ -327,7 +327,8 @@ def explain_missed_delete(run: RecordedRun, missed: MissedDelete, value: Sighted
     delete, read, tracer = missed
     if delete.replica is None or read.replica is None:
         return None
-    deleter, source = _deleter(run, delete, delete.replica), _source(run, value, read, read.replica)
+    deleter = _deleter(run, delete, delete.replica)
+    source = _source(run, value, read, read.replica)
     cause = _DeletePath(run, missed, value, deleter, source).cause() or FoundCause("")
     forwarded_delete = f", after it had sent the key to {deleter}" if deleter != delete.replica else ""
     forwarded_read = f", after it had sent the key to {source}" if source not in (None, read.replica) else ""

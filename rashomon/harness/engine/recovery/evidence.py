@@ -218,7 +218,8 @@ class VerifiedFinalReads(PatientFinalReads):
     def _check_unread_keys(self) -> Event:
         """Try the unread keys for the last time, until one of them fails on every replica. Return the condition's event."""
         seconds = self._spec.clients.timeout_seconds * (len(self._clients.present_replicas) + 1)
-        until, failures = self._runtime.now() + self._spec.recovery_seconds / 2, list[HistoryOperation]()
+        until = self._runtime.now() + self._spec.recovery_seconds / 2
+        failures = list[HistoryOperation]()
         while not failures and (unread := self._unread()) and self._runtime.now() <= until and self._tick(0.0):
             operation = next((read for read, _ in unread if self._changed & {*keys_of(read)}), unread[0].operation)
             finals = [FinalOperation(operation, replica) for replica in self._clients.present_replicas]

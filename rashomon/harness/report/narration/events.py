@@ -76,7 +76,9 @@ def operation_events(
         numbers[f"p{operation.process}"].append(position)
     pending_numbers: dict[str, int | None] = {}
     for event in history:
-        time_ns, client, replica = event.get("time"), f"p{event.get('process')}", str(event.get("replica") or "")
+        time_ns = event.get("time")
+        client = f"p{event.get('process')}"
+        replica = str(event.get("replica") or "")
         if type(time_ns) is not int or event.get("process") in (NEMESIS, HARNESS) or "f" not in event:
             continue
         if last_ns is not None and time_ns > last_ns:
@@ -106,7 +108,9 @@ def retry_events(steps: Iterable[Fields], narrator: Narrator) -> Iterator[StoryE
         if step["what"] == "reply":
             last_replies[step["client"], step["sequence"]] = step
         elif step["what"] == "request" and "f" in step["operation"]:
-            client, operation, name = step["client"], step["operation"], (step["client"], step["sequence"])
+            client = step["client"]
+            operation = step["operation"]
+            name = (step["client"], step["sequence"])
             if reply := last_replies.pop(name, None):
                 outcome = {"type": "", **reply["outcome"]}
                 line = narrator.reply(reply["time"], reply["replica"], client, operation, outcome)._replace(

@@ -252,7 +252,8 @@ class _StoryReader:
 
     def _events(self, first_ns: int, last_ns: int | None) -> list[StoryEvent]:
         run, narrator = self.run, self.narrator
-        steps, faults = list(self.recorded.steps if self.recorded else ()), find_injections(run.events)
+        steps = list(self.recorded.steps if self.recorded else ())
+        faults = find_injections(run.events)
         recorded = list(step_events(steps, narrator))
         history = with_responses(run.events, steps) if run.has_programs else run.events
         has_trace = self.is_simulated and self.recorded is not None

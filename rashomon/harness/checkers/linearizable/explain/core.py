@@ -266,7 +266,8 @@ class _Test:
             return None
         if not self._starts:
             self._starts = list(self._find_starts())
-        first_call, last_return = min(operation.began for operation in certain), max(map(end_of, certain))
+        first_call = min(operation.began for operation in certain)
+        last_return = max(map(end_of, certain))
         start = self._starts[bisect_right(self._starts, first_call, key=lambda start: start.position) - 1]
         try:
             sweep = _Sweep(self.timeline, set(certain), self.repeats, start)

@@ -245,7 +245,8 @@ class _Lock:
             gaps.append(max(gap, gaps[-1] if gaps else 0))
         entries = [(index, 0, 0, operation) for index, operation in enumerate(self.sequence, start=1)]
         for operation in self.rejected:
-            first, last = bisect_left(gaps, operation.began + 1), bisect_right(gaps, end_of(operation))
+            first = bisect_left(gaps, operation.began + 1)
+            last = bisect_right(gaps, end_of(operation))
             chosen = next((index for index in range(first, last + 1) if self._explains(index, operation)), None)
             if chosen is None:
                 raise self._wrongly_rejected(operation, first, earliest, latest, uncertain_from)

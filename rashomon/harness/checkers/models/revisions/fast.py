@@ -659,7 +659,8 @@ class _Execution:
         Returns None if the change should not be used, for example because it contradicts the next read of its key.
         `when` and `claimed` are the result of `next_claim`.
         """
-        held, after = self._held.get(operation.key, _MISSING), _MISSING if written(operation) is None else revision
+        held = self._held.get(operation.key, _MISSING)
+        after = _MISSING if written(operation) is None else revision
         preference = self._deferrals.get(operation, 0), operation.f != "txn"
         if not _fits(held, claimed) and _fits(after, claimed):
             return 0, when, *preference  # the next read requires this change

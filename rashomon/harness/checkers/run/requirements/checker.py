@@ -124,7 +124,8 @@ def assess_latency(run: ObservedRun, limit: RequiredLimit) -> Assessment:
     if sorted(_undelayed_duration(run, call) for call in calls)[_rank(len(calls))] <= limit_ns:
         return Assessment("unknown", f"the {latency}, but {run.delays.doubt(0, run.calls[-1].ended)}", measured)
     slow = [call for call in calls if call.duration > limit_ns]
-    timeouts, slowest = sum(not call.succeeded for call in slow), calls[-1].as_operation(run.history)
+    timeouts = sum(not call.succeeded for call in slow)
+    slowest = calls[-1].as_operation(run.history)
     lines = [
         f"The {latency}, but the limit is {limit.value:g} ms.",
         f"{len(slow):,} of {len(calls):,} {noun}s took longer than the limit"
@@ -136,7 +137,8 @@ def assess_latency(run: ObservedRun, limit: RequiredLimit) -> Assessment:
 
 def assess_success_rate(run: ObservedRun, limit: RequiredLimit) -> Assessment:
     """Check the fraction of operations whose outcome is `ok`."""
-    calls, noun = [call for call in _selected(run, limit) if call.completion is not None], noun_for(limit.writes)
+    calls = [call for call in _selected(run, limit) if call.completion is not None]
+    noun = noun_for(limit.writes)
     if len(calls) < MIN_SAMPLES:
         return _too_few(f"{len(calls)} {noun}s were sent", MIN_SAMPLES)
     failures = [call for call in calls if not call.succeeded]

@@ -186,7 +186,8 @@ class _Waits:
             anomaly, headline = LONG_OUTAGE, f"No {self.noun} succeeded for {self._length(period)}"
             start = f"The outage began at {seconds(period.begin)}."
         else:
-            anomaly, headline = SLOW_FAILOVER, f"The wait for a {self.noun} took {self._length(period)}"
+            anomaly = SLOW_FAILOVER
+            headline = f"The wait for a {self.noun} took {self._length(period)}"
             start = f"At {seconds(period.begin)}, {describe_fault(period.fault)} took effect."
         lines = [
             f"{headline}, but the limit is {self._limit.value:g} s.",

@@ -74,7 +74,9 @@ def separate_project(
     first = {instance.service: instance for instance in reversed(instances)}
     first |= {f"container:{file.services[name].get('container_name')}": first[name] for name in list(first)}
     private_by_image = private_names(file)
-    services, volumes, seeds = dict[str, Service](), _without_shared_settings(config.get("volumes")), list[Seed]()
+    services = dict[str, Service]()
+    volumes = _without_shared_settings(config.get("volumes"))
+    seeds = list[Seed]()
     for instance in instances:
         original = file.services[instance.service]
         service = services[instance.key] = _as_single_container(original)

@@ -381,7 +381,8 @@ class Engine:
     def _mounting(self, mount: Mount, project: str) -> Iterator[str]:
         """Yield the ID of a temporary container that has only this mount, and is never started."""
         api = self._client.api
-        labels, settings = {PROJECT: project, SERVICE: "copy"}, api.create_host_config(mounts=[mount])
+        labels = {PROJECT: project, SERVICE: "copy"}
+        settings = api.create_host_config(mounts=[mount])
         identifier = api.create_container(self.empty_image(), ["none"], labels=labels, host_config=settings)["Id"]
         try:
             yield identifier

@@ -61,7 +61,8 @@ def _inline_files(name: str, service: Service, file: ComposeFile) -> Iterator[tu
     for kind, directory in _DIRECTORY_BY_KIND.items():
         for reference in service.get(kind) or ():
             use: dict[str, Any] = {"source": reference} if isinstance(reference, str) else reference
-            definition, what = file.config[kind][use["source"]], f"`{kind}: {use['source']}` of {name}"
+            definition = file.config[kind][use["source"]]
+            what = f"`{kind}: {use['source']}` of {name}"
             text = definition.get("content", "").replace("$$", "$")
             if variable := definition.get("environment"):
                 if (kind, use["source"]) not in file.variable_contents:

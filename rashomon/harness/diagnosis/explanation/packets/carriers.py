@@ -114,7 +114,8 @@ class SightedValue:
 
     def _steps(self) -> Iterator[Step]:
         for number, sighting in enumerate(self._sightings):
-            segment, key = sighting.segment, f"{sighting.source}->{sighting.target} {self.tracer} {number + 1}"
+            segment = sighting.segment
+            key = f"{sighting.source}->{sighting.target} {self.tracer} {number + 1}"
             ends = {"replica": sighting.source, "peer": sighting.target, "key": key}
             yield {"what": "send", "time": segment.sent_ns, "message": {}, **ends}
             yield {"what": "lost" if segment.arrival_ns is None else "deliver", "time": segment.time_ns, **ends}
