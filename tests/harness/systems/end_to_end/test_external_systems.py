@@ -442,7 +442,7 @@ def test_logs_can_be_read_during_a_start_and_after_it_has_failed(
         def end_replicas() -> bool:
             """`check-client` tries a whole cluster after the single replica."""
             with suppress(OSError):  # a cluster is being removed
-                for directory in trial.state.glob("*/data/*/n?"):
+                for directory in trial.state.glob("*/data/*/n1"):
                     (directory / "enough").touch()
             return process.poll() is not None
 
