@@ -86,9 +86,10 @@ def observe_files(
 def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFiles:
     """Return the digests of the files that count. `here` is the directory of the description."""
     project = next((parent for parent in (here, *here.parents) if os.access(parent / ".git", os.F_OK)), here)
-    executed, read, inspected, written = (
-        set(_real_files(paths, here)) for paths in (used.executed, used.read, used.inspected, used.written)
+    executed, read, inspected = (
+        set(filter(os.path.isfile, _real_paths(paths, here))) for paths in (used.executed, used.read, used.inspected)
     )
+    written = set(_real_paths(used.written, here))  # a new file exists only in the cluster's private view
     data = [path for path in used.written if path.parent not in (here, project)]
     written_by_directory = Counter(path.parent for path in data)
     data_kinds = {(path.parent, path.suffix) for path in data}
@@ -116,12 +117,12 @@ def select_loaded_files(used: UsedFiles, here: Path, results: Path) -> LoadedFil
     )
 
 
-def _real_files(paths: set[Path], here: Path) -> Iterator[Path]:
-    """Yield the files that exist outside the cluster, which has been removed, except those of the kernel and of caches."""
+def _real_paths(paths: set[Path], here: Path) -> Iterator[Path]:
+    """Yield the paths in directories outside the cluster, which has been removed, except those of the kernel and of caches."""
     for seen in paths:
         path = here / seen.relative_to(_ALIAS_OF_HERE) if seen.is_relative_to(_ALIAS_OF_HERE) else seen
         is_volatile = any(map(path.is_relative_to, KERNEL_DIRECTORIES)) or path.parent.name == _COMPILED_MODULES
-        if not is_volatile and os.path.isfile(path):  # noqa: PTH113 (it never raises)
+        if not is_volatile and os.path.isdir(path.parent):  # noqa: PTH112 (it never raises)
             yield path
 
 
