@@ -13,7 +13,7 @@ from rashomon.harness.checkers.run.downtime import leader_outages
 from rashomon.harness.diagnosis.fault_kinds import planned_kinds
 from rashomon.harness.engine.idle_time import EPISODE_PAUSE_SECONDS
 from rashomon.harness.engine.scenario import planned_injections
-from rashomon.harness.explore.real.episodes import single_episodes
+from rashomon.harness.explore.real.episodes import expected_seconds, single_episodes
 from rashomon.harness.explore.real.resume import fit_choice
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.workloads.replica_activity import AcknowledgedChange, ReplicaActivity
@@ -97,6 +97,15 @@ def test_a_running_episode_is_not_started_again_and_episodes_end_within_the_budg
     other = search.next_trial([trial])
     assert {run.words for run in (other, *other.later)}.isdisjoint(run.words for run in (trial, *trial.later))
     assert 0 < len(search.next_trial(seconds_left=40).later) < len(trial.later)
+
+
+def test_no_episode_is_added_whose_slow_failover_would_outlast_the_time(tmp_path):
+    search = search_of(describe(tmp_path))
+    search.plans[0].learned.failover_seconds = 30
+    search.plans[0].learned.cluster_seconds = 30
+    trial = search.patterns.with_later_patterns(search.patterns.openings()[0], (), 60)
+    assert trial.later
+    assert expected_seconds(trial.choice, 30) <= 60
 
 
 @pytest.mark.parametrize("needs_past", [False, True])

@@ -101,6 +101,7 @@ def test_runs_with_limits_have_the_machine_for_themselves(tmp_path):
     assert {(trial.choice.has_limits, trial.may_share_machine) for trial in trials} == {(True, False), (False, True)}
 
 
+@pytest.mark.usefixtures("no_required_kinds")
 def test_a_stall_that_was_not_repeated_leaves_the_verdict_unknown_and_is_resumed(tmp_path):
     search = after_first_pass(describe(tmp_path))
     stalled = search.next_trial()

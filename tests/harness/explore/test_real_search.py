@@ -286,6 +286,7 @@ def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
     assert search.state.findings[0].reduction.rejected == ["without partition"]
 
 
+@pytest.mark.usefixtures("no_required_kinds")
 def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     def system(case):
         return LOST if case.seed % 3 else VALID

@@ -11,13 +11,14 @@ from rashomon.cli import explore_real
 from rashomon.cli.main import main
 from rashomon.harness.explore.real import runner
 from rashomon.harness.explore.real.confirmations import ATTEMPTS
+from rashomon.harness.explore.real.plan import Plan
 from rashomon.harness.explore.real.time_limit import TimeLimit, is_repeat
 from rashomon.harness.explore.real.trials import RunOutcome
 from rashomon.harness.run_result import RunGuarantees
-from tests.harness.explore.test_real_search import LOST, VALID, can_lose_power, describe  # noqa: F401
-from tests.support.search_runs import damage, violation
+from tests.harness.explore.test_real_search import LOST, VALID, can_lose_power, describe, single_episodes  # noqa: F401
+from tests.support.search_runs import damage, no_required_kinds, violation  # noqa: F401
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("no_required_kinds")]
 
 
 @pytest.fixture
@@ -58,9 +59,11 @@ def test_no_run_starts_that_cannot_end_in_time_and_the_next_invocation_has_other
     assert not any(trial in first for trial in second)
 
 
-def test_if_no_run_fits_only_one_is_executed(explore):
+def test_if_no_run_fits_only_one_episode_is_played(explore, monkeypatch):
+    monkeypatch.setattr(Plan, "run_seconds", 60)
     result, trials = explore(0.01)
     assert (result.exit_code, len(trials)) == (0, 1)
+    assert not trials[0].later
     assert "does not fit into 0.01 min" in " ".join(result.stderr.split())
 
 
@@ -130,7 +133,7 @@ def test_a_run_that_takes_too_long_is_interrupted_and_repeated_later(explore, mo
     assert explore(1)[1][0] == trials[-1]
 
 
-@pytest.mark.parametrize("minutes", [1.2, 3])
+@pytest.mark.parametrize("minutes", [1.8, 3])  # each night begins with the opening
 def test_searches_in_a_changing_system_get_new_seeds_and_other_patterns(explore, tmp_path, minutes):
     nights = []
     for version in range(3):

@@ -67,6 +67,34 @@ def test_a_kind_without_any_effect_is_not_a_matter_of_time():
     assert "(missing: power loss), because no such fault took effect" in outcome.describe_exit_code()
 
 
+def test_the_next_invocation_begins_with_a_kind_that_had_no_effect():
+    search = search_of({})
+    play_first_pass(search, without="power loss")
+    resumed = Search(search.subjects, search.state)
+    (trial,) = resumed.patterns.openings()
+    assert resumed.next_trial().words == trial.words == "all lose power"
+    resumed.record(trial, valid("power loss"))
+    assert resumed.outcome().exit_code == 0
+
+
+@pytest.mark.parametrize(("fault", "kind"), [("wipe", "disk"), ({"kill": {"target": "n1"}}, "crash")])
+def test_a_fault_of_the_campaign_that_no_pattern_has_belongs_to_the_first_pass(fault, kind):
+    search = search_of({"faults": ["partition", fault]})
+    assert [trial.choice.fault_kinds for trial in search.patterns.openings()] == [["network"], [kind]]
+    search.record(search.patterns.openings()[0], valid("network"))
+    assert f"(missing: {kind}). Its first pass needs" in search.outcome().describe_exit_code()
+    play_first_pass(search)
+    assert search.outcome().exit_code == 0
+
+
+def test_replicas_that_ignore_the_signal_of_a_clean_stop_can_pass():
+    search = search_of({})
+    play_first_pass(search, without="restart")
+    assert search.outcome().exit_code == 2
+    search.record(search.patterns.first_pass()[0], replace(valid("crash"), has_forced_stop=True))
+    assert search.outcome().exit_code == 0
+
+
 def test_earlier_invocations_count_and_the_saved_state_has_the_same_verdict():
     search = search_of({"faults": FAULTS})
     search.record(search.patterns.openings()[0], valid("network"))

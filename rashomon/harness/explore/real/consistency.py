@@ -6,7 +6,14 @@ from dataclasses import replace
 from pathlib import PurePath
 
 from rashomon.harness.diagnosis.consistency import ConsistencyTable, TableBuilder
-from rashomon.harness.diagnosis.fault_kinds import NO_FAULT, USUAL_KINDS, in_order, kind_of_fault, planned_kinds
+from rashomon.harness.diagnosis.fault_kinds import (
+    NO_FAULT,
+    RESTART,
+    USUAL_KINDS,
+    in_order,
+    kind_of_fault,
+    planned_kinds,
+)
 from rashomon.harness.explore.real.allowances import describe_allowances, weakened_guarantees
 from rashomon.harness.explore.real.failed_restart import why_no_restart
 from rashomon.harness.explore.real.plan import Plan
@@ -34,9 +41,16 @@ def kinds_of_patterns(plan: Plan) -> list[str]:
     return in_order(kind for pattern in plan.pattern_names for kind in plan.kinds_of(pattern))
 
 
+def _usable_kinds(plan: Plan) -> set[str]:
+    return {*kinds_of_patterns(plan)}.union(*map(planned_kinds, plan.subject.cases))
+
+
 def required_kinds(plan: Plan) -> list[str]:
     """Return the kinds of fault that have to take effect. Only the runs of a workload with a model record that."""
-    return kinds_of_patterns(plan) if any(WORKLOADS[name].model for name in plan.subject.workloads) else []
+    kinds = _usable_kinds(plan) if plan.subject.campaign_faults else {*kinds_of_patterns(plan)}
+    if plan.learned.outlasts_clean_stops:
+        kinds.discard(RESTART)
+    return in_order(kinds) if any(WORKLOADS[name].model for name in plan.subject.workloads) else []
 
 
 def columns_of(plan: Plan) -> list[str]:
@@ -45,8 +59,7 @@ def columns_of(plan: Plan) -> list[str]:
 
 def excluded_kinds(plan: Plan) -> dict[str, str]:
     """Return the columns that no run will fill, each with the reason and what to change."""
-    planned = {NO_FAULT, *kinds_of_patterns(plan)}
-    planned.update(kind for case in plan.subject.cases for kind in planned_kinds(case))
+    planned = {NO_FAULT, *_usable_kinds(plan)}
     reasons = dict.fromkeys(USUAL_KINDS, "The search may not use such a fault. Add one to the campaign's `faults`.")
     for pattern, reason in plan.reason_by_skipped_pattern.items():
         reasons |= dict.fromkeys(plan.kinds_of(pattern), f"The search has skipped such faults: {reason}.")

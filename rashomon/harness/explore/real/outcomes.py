@@ -76,6 +76,7 @@ def outcome_of(trial: Trial, case: RunSpec, result: RunResult, printed: Sequence
         allowances=needed_allowances(case, result),
         was_interrupted=result.interrupted,
         injections=len(result.injections),
+        has_forced_stop=any(injection.acted_as != injection.fault for injection in result.injections),
     )
     history = SavedHistory(result.directory / "history.jsonl")
     if case.ballast_mib:

@@ -14,6 +14,7 @@ from itertools import chain, islice, zip_longest
 from rashomon.harness.checkers.guarantees import READS_CURRENT
 from rashomon.harness.diagnosis.fault_kinds import PROMOTION
 from rashomon.harness.explore.real.ballast_runs import ballast_trials
+from rashomon.harness.explore.real.consistency import kinds_of_patterns, required_kinds
 from rashomon.harness.explore.real.episodes import count_played, expected_seconds, is_episodic
 from rashomon.harness.explore.real.findings import damage_of
 from rashomon.harness.explore.real.plan import LIMITS_EVERY, GeneratedRun, Plan, leaves_trace
@@ -78,11 +79,28 @@ class PatternSearch:
         workloads = tuple(workload for number, workload in self.workloads() if number == subject)
         key = (plan, workloads, plan.learned.model_dump_json(exclude={"cluster_seconds"}))
         if key not in self._first_passes:
+            own_kinds = {*required_kinds(plan)}.difference(
+                kinds_of_patterns(plan)
+            )  # only the campaign's faults have them
             self._first_passes[key] = [
-                Trial("shape", subject, run.choice, run.pattern, is_first_pass=True, is_opening=run.is_opening)
-                for run in plan.first_pass(workloads)
+                Trial(
+                    "shape",
+                    subject,
+                    choice,
+                    pattern,
+                    is_first_pass=True,
+                    is_opening=is_opening or not own_kinds.isdisjoint(choice.fault_kinds),
+                )
+                for pattern, choice, is_opening in plan.first_pass(workloads)
             ]
         return self._first_passes[key]
+
+    def reopen(self, subject: int) -> None:
+        """Count a run of the opening as untried if its fault has never taken effect. Random runs may lack it for hours."""
+        untried = {*self._state.tally(subject).untried_kinds}
+        for trial in self._planned_trials(subject):
+            if trial.is_opening and untried.intersection(trial.choice.fault_kinds):
+                self._state.runs_by_shape.pop(trial.pattern_key, None)
 
     def untried_patterns(self) -> list[tuple[int, str]]:
         """Return the index of the system and the name of each fault pattern that has had no run yet."""
@@ -182,11 +200,12 @@ class PatternSearch:
         failover_seconds = plan.learned.failover_seconds or 0.0
         is_first = trial.subject not in self._state.seconds_by_subject
         for later in self.openings() if is_first else self.with_known_values():
-            is_full = expected_seconds(trial.choice, failover_seconds) >= min(plan.run_seconds, seconds_left)
+            is_full = expected_seconds(trial.choice, failover_seconds) >= plan.run_seconds
             if is_full or any(leaves_trace(fault) for fault, _ in trial.choice.named_faults):
                 break
             can_follow = later.pattern_key not in busy and _can_follow(plan, trial, later)
-            if can_follow and (choice := plan.extended(trial.choice, later.choice)):
+            choice = plan.extended(trial.choice, later.choice) if can_follow else None
+            if choice and expected_seconds(choice, failover_seconds) <= seconds_left:
                 trial = replace(trial, choice=choice, later=(*trial.later, later))
         return trial
 

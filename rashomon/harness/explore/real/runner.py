@@ -265,7 +265,7 @@ class SearchRunner:
         # A doubt that never fits would keep all later invocations from passing.
         doubts = [*self.search.confirmations.pending, *self.search.rechecks.trials()]
         is_run = trial and trial.purpose != "values"
-        return self._only_run(doubts[0] if doubts else trial if is_run else choose())
+        return self._only_run(doubts[0] if doubts else trial if is_run else choose(may_add_episodes=False))
 
     def _only_run(self, trial: Trial | None) -> Trial | None:
         """Return the first run of the invocation, and say so if it cannot end in time."""

@@ -142,6 +142,7 @@ class Scheduler:
         is_budget_ending: bool = False,
         seconds_left: float = math.inf,
         seconds_for_repeats: float = math.inf,
+        may_add_episodes: bool = True,
     ) -> Trial | None:
         """Return the next run, or None if no source has one that fits into the time.
 
@@ -156,7 +157,7 @@ class Scheduler:
                 for row in rows:
                     if trial := row.next_trial(started, running, None if phase == EARLIER_RESULTS else subject, fits):
                         share = seconds_left / len(self.plans) - overhead_seconds(self.state, trial.subject)
-                        trial = self.patterns.with_later_patterns(trial, running, share)
+                        trial = self.patterns.with_later_patterns(trial, running, share if may_add_episodes else 0)
                         return replace(self._with_known_causes(trial), phase=phase)
         return None
 

@@ -47,6 +47,9 @@ class Search(Scheduler):
         self.has_occurred_by_entry: dict[str, bool] = {}
         """For the entries of `accept` that this invocation has matched, or whose finding it has repeated in a valid run."""
         self._note_first_pass()
+        for number in range(len(plans)):
+            self.patterns.reopen(number)
+        self._note_first_pass()
 
     @classmethod
     def is_finished(cls, subjects: Sequence[Subject], state: SearchState) -> bool:
@@ -73,6 +76,7 @@ class Search(Scheduler):
         if trial.purpose == "shape" and outcome.cluster_seconds is not None:
             learned.cluster_seconds = min(outcome.cluster_seconds, learned.cluster_seconds or math.inf)
         learned.changes_files |= outcome.has_changed_files
+        learned.outlasts_clean_stops |= outcome.has_forced_stop
         if learned.has_leader is None and outcome.guarantees and outcome.guarantees.leaders:
             learned.has_leader = outcome.guarantees.leaders == [LEADER]
             self._plan_again(trial.subject)

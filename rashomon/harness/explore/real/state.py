@@ -84,6 +84,8 @@ class Learned(BaseModel):
     """The shortest time that a run of a pattern took outside its working phase: mostly for the start and the final reads."""
     changes_files: bool = False
     """Whether a replica has changed a file while the clients worked."""
+    outlasts_clean_stops: bool = False
+    """Whether a clean stop had to kill a replica, such as a container's first process that ignores the signal."""
     has_leader: bool | None = None
     """Whether only one replica acknowledges writes, or reports being the leader."""
     values: dict[str, dict[ValueKind, Acceptance]] = {}

@@ -155,6 +155,8 @@ class RunOutcome:
     """Whether the effect of each of the run's faults was measured. True if it has none."""
     ineffective_kinds: Sequence[str] = ()
     """The kinds of the faults whose effect was not measured."""
+    has_forced_stop: bool = False
+    """Whether a clean stop had to kill a replica."""
     was_interrupted: bool = False
     was_announced: bool = False
     """Whether a violation was printed while the run lasted."""
