@@ -146,7 +146,7 @@ def test_the_budget_ends_with_its_last_fifth(used, limit, expected):
     [
         (PROMISING, "patterns.with_known_values", {"replicas": 1}, 2),
         ("repeats.of_worst_finding", "patterns.with_known_values", {}, 4),
-        (PROMISING, "patterns.with_known_values", {}, 4),
+        (PROMISING, "patterns.with_known_values", {}, 2),
         (PROMISING, "patterns.trials", {}, 2),
         ("repeats.of_worst_finding", "patterns.trials", {}, 1),
         ("repeats.reductions", "patterns.trials", {}, 2),

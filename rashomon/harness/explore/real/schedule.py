@@ -100,7 +100,6 @@ class Scheduler:
         """Return the rows of each phase."""
         patterns, points, repeats = self.patterns, self.points, self.repeats
         knows_workloads = all(trial.purpose != "first try" for trial in running)
-        is_single_replica = all(subject.replicas == [1] for subject in self.subjects)
         is_turn_of_random = started.count("shape") % 4 == 0 and bool(patterns.first_pass())
         return {
             EARLIER_RESULTS: [
@@ -112,7 +111,8 @@ class Scheduler:
                 ScheduleRow(repeats.isolations),
                 # The rate of a finding must be known, because it decides how many repeats confirm a fix.
                 ScheduleRow(repeats.trials, when=is_budget_ending),
-                ScheduleRow(points.promising_trials, every=2 if is_single_replica else 4),
+                # A run at crash points takes about a third of the time of a run with episodes.
+                ScheduleRow(points.promising_trials, every=2),
                 ScheduleRow(patterns.first_tries),
                 ScheduleRow(repeats.of_worst_finding, every=4),
                 # A short search would otherwise never meet the situations that only the generator creates.
