@@ -193,7 +193,8 @@ def _examples(state: SearchState, finding: AnalyzedFinding) -> list[tuple[str, i
 
 
 def _with_proof(finding: AnalyzedFinding, run: RunDirectory, number: int) -> AnalyzedFinding:
-    saved, result = finding.saved, run.results
+    saved = finding.saved
+    result = run.results
     sentences = [found.sentence for found in result.findings]
     if saved.is_final or (saved.isolation and saved.sentence in sentences):  # the search has not stored their index
         number = sentences.index(saved.sentence)

@@ -192,7 +192,8 @@ def describe_systems(search: Search) -> tuple[list[TestedSystem], Secrets]:
 def _learn_secrets(search: Search, number: int, secrets: Secrets) -> list[NamedFile]:
     subject = search.subjects[number]
     learn_data(subject.entry)
-    path, system = subject.description_file, subject.system
+    path = subject.description_file
+    system = subject.system
     if path is None or subject.is_builtin or not isinstance(system, ExternalSystem):
         return []
     data = [yaml.safe_load(path.read_text("utf-8")), subject.system_options]

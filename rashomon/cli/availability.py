@@ -130,9 +130,11 @@ def availability_command(
             f"--mttf {_format_time(mttf)} is shorter than --mttr {_format_time(mttr)}, so replicas would be down most of the "
             "time: give the time between failures as --mttf, and the time that a repair takes as --mttr"
         )
-    variants, failures = variants_of(systems), Failures(mttf, mttr, replicas, seed)
+    variants = variants_of(systems)
+    failures = Failures(mttf, mttr, replicas, seed)
     title = f"{counted(replicas, 'replica')}, each with MTTF {_format_time(mttf)} and MTTR {_format_time(mttr)}"
-    out, code = console(log_columns=120, quiet=as_json), EXIT_AS_EXPECTED
+    out = console(log_columns=120, quiet=as_json)
+    code = EXIT_AS_EXPECTED
     rows: list[dict[str, Any]]
     picture_error = ""
     if verify is None:

@@ -74,8 +74,11 @@ def run_campaign(
     default, the stories are printed if there are few scenarios. The fields of `--json` are added to `fields`. `rerun` returns
     the command that the Markdown summary shows for running a case again. `schedule` replaces the order of the cases.
     """
-    out, fields, campaign = out or console(), {} if fields is None else fields, cases[0].campaign
-    title, directory = f"rashomon run {campaign}", campaign_directory(results, campaign)
+    out = out or console()
+    fields = {} if fields is None else fields
+    campaign = cases[0].campaign
+    title = f"rashomon run {campaign}"
+    directory = campaign_directory(results, campaign)
     simulate = None
     if executor is not None:
         from rashomon.simulation.explore.simulate_ahead import SimulateAhead  # imports the simulator
@@ -168,7 +171,9 @@ class _PrintedRunner(CampaignRunner):
         whole_stories: bool,
     ) -> None:
         super().__init__(cases, results, interrupt)
-        self._out, self._simulate, self._whole_stories = out, simulate, whole_stories
+        self._out = out
+        self._simulate = simulate
+        self._whole_stories = whole_stories
 
     def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
         title = f"{case.campaign} {number}/{len(self.cases)}"

@@ -115,7 +115,8 @@ def print_title(out: Console, title: str, case: RunSpec) -> None:
     in_order = case.scenario is not None and case.scenario.order
     length = "steps in order" if in_order else f"{case.duration_seconds:g} s"
     settings = [counted(case.replicas, "replica"), _setting(case), length, f"expect {Expectation.from_spec(case)}"]
-    name, room = case.case, out.width - len(title) - 2
+    name = case.case
+    room = out.width - len(title) - 2
     if wraps_lines(out) and not is_verbose() and case.scenario is None:
         name = abbreviate_case(name, max(room, out.width // 2))
         while settings and len(f"{name}  ({', '.join(settings)})") > room:
@@ -179,7 +180,9 @@ class RunProgress(LiveDisplay):
         """Update the display with the operation counts by outcome, descriptions of the active faults, and the remaining
         time.
         """
-        self._seconds_left, self._outcomes, self._faults = seconds_left, outcomes, faults
+        self._seconds_left = seconds_left
+        self._outcomes = outcomes
+        self._faults = faults
         self.update()
 
     def steps(self, text: str) -> None:

@@ -287,7 +287,8 @@ def show_progress(out: Console, delay_seconds: float = 0.5) -> Iterator[Callable
 
     The line appears only in a terminal, and only after `delay_seconds`.
     """
-    began, latest = time.monotonic(), CheckProgress("reading")
+    began = time.monotonic()
+    latest = CheckProgress("reading")
 
     def view() -> Text:
         return Text(describe_status(latest, time.monotonic() - began), no_wrap=True, overflow="ellipsis")

@@ -67,7 +67,8 @@ def checked_file(
         events, counts = _read_window(timely_events(whole=True), middle_ns, max_operations)
     except BadInput as error:  # the check tolerates a truncated last line, so the report must too
         problems.append(f"The timeline and the counts omit a part of the history: {plain_text(str(error))}")
-        events, counts = [], OperationCounts()
+        events = []
+        counts = OperationCounts()
         with suppress(BadInput):
             events, counts = _read_window(timely_events(whole=False), middle_ns, max_operations)
     results = replace(results, operations=counts)

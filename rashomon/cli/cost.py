@@ -91,7 +91,8 @@ def cost_command(systems: tuple[str, ...], replicas: int, ocean_ms: float, resul
     names = list(systems or PROTOCOLS)
     for name in names:
         check_protocol(name, "--systems")
-    out, variants = console(log_columns=120), variants_of(names)
+    out = console(log_columns=120)
+    variants = variants_of(names)
     legend = (
         f"The table shows how many messages the {replicas} replicas exchange for one operation, and how many round trips "
         f"between replicas the client must wait for. A message takes {NEAR_MS:g} ms in the `near` columns and {ocean_ms:g} ms "

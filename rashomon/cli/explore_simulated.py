@@ -223,7 +223,8 @@ def explore_campaign(
 
 
 def _print_plan(out: Console, exploration: Exploration, notes: Sequence[str]) -> None:
-    budget, cases = exploration.budget, exploration.cases
+    budget = exploration.budget
+    cases = exploration.cases
     limits = [f"{budget.runs:,} runs of each"] if budget.runs is not None else []
     limits += [f"{budget.minutes:g} min"] if budget.minutes is not None else []
     size = f"{counted(len(cases), 'case')}, {' or '.join(limits)}, {counted(exploration.jobs, 'process', 'processes')}"

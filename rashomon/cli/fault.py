@@ -84,7 +84,8 @@ def _command_for(name: str, fault: type[Fault], default_cluster: str | None) -> 
 
 def _option_for(key: str, field: FieldInfo) -> click.Option:
     """Create the command-line option for a field. The option model validates the value later, as in a campaign."""
-    flag, kind = key.replace("_", "-"), field.annotation
+    flag = key.replace("_", "-")
+    kind = field.annotation
     description = (field.description or "").rstrip(".")
     sentences = [f"{description[:1].upper()}{description[1:]}."] if description else []
     if not field.is_required():

@@ -103,7 +103,8 @@ def replay_run(
     directory: Path, cluster: Any, results: Path, interrupt: threading.Event, fields: JsonFields | None = None
 ) -> int:
     """Repeat a run, compare the replay with the original, and return the exit code."""
-    out, fields = console(), {} if fields is None else fields
+    out = console()
+    fields = {} if fields is None else fields
     spec = read_spec(directory)
     is_changed = _announce_change(out, spec, directory)
     is_exact = spec.cluster_kind.runs_servers and cluster in (None, spec.cluster)
@@ -183,8 +184,11 @@ def replay_several_times(
     fields: JsonFields | None = None,
 ) -> int:
     """Repeat a run `times` times, and print how many ended in a violation. Returns the exit code."""
-    spec, out, fields = read_spec(directory), console(), {} if fields is None else fields
-    cluster, is_changed = cluster or spec.cluster, _announce_change(out, spec, directory)
+    spec = read_spec(directory)
+    out = console()
+    fields = {} if fields is None else fields
+    cluster = cluster or spec.cluster
+    is_changed = _announce_change(out, spec, directory)
     if not spec.system.cluster_kind(cluster).is_deterministic:
         _print_limits(out, directory, spec)
     spec = _spec_of_replay(spec, directory, cluster, is_changed)

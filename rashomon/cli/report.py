@@ -45,7 +45,8 @@ def report_command(run_directory: Path) -> None:
 def _protect_earlier_report(directory: Path) -> None:
     """Raise `BadInput` if a run's results or history were damaged after its report was written from them."""
     reject_links(directory)
-    report, history = directory / "report.html", directory / RUN_HISTORY
+    report = directory / "report.html"
+    history = directory / RUN_HISTORY
     if not report.is_file():
         return
     problems: list[str] = []

@@ -250,7 +250,8 @@ def format_progress(selftest: Selftest) -> str:
 
 def _print_finding(out: Console, case: Case, result: CaseResult, finding: DistinctFinding) -> None:
     """Print a detected bug in one line. Print a false alarm in full, with the commands that repeat and shrink its run."""
-    title, kind = escape(case.title), escape(describe_kind(*finding.kind))
+    title = escape(case.title)
+    kind = escape(describe_kind(*finding.kind))
     if case.expects_finding:
         effort = f"[dim]run {result.runs:,}, {result.seconds:.1f} s[/]"
         out.print(f"  [green]found[/] {title}: {kind}  {effort}", soft_wrap=True)

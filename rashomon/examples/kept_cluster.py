@@ -20,7 +20,8 @@ class KeptCluster(NamedTuple):
 
     def adopt(self, system: type[ExternalSystem]) -> None:
         """Replace the system of the draft. The client processes stay, and get the new options with each connection."""
-        draft, final = self.cluster.system, system()
+        draft = self.cluster.system
+        final = system()
         options = {**final.client_kind.start_arguments(final.options.model_dump())[1], **final.client_options}
         adopted = type(system.__name__, (system,), {"client_options": options})()
         vars(adopted).update(vars(draft), options=final.options, ready_seconds=final.ready_seconds)

@@ -92,7 +92,8 @@ def _words_in_arguments(text: str) -> Iterator[RequestWord]:
     for match in arguments:
         parts = _OPTION_AND_VALUE.fullmatch(match[0])
         assert parts is not None
-        field, option = parts["option"] or option, ""
+        field = parts["option"] or option
+        option = ""
         if parts["option"] and not parts["equals"]:
             option = parts["option"]
         elif (value := parts["value"]) and not names_server(match[0]):

@@ -178,7 +178,8 @@ def _observe(
     before = {replica: context.clocks.activity(replica) for replica in injection.targets}
     subjects = [(replica, clock) for replica in injection.targets for clock in clocks]
     observations = in_parallel(lambda subject: program_clocks.observe(*subject), subjects)
-    measurements, remarks = Measurements(), []
+    measurements = Measurements()
+    remarks = []
     for (replica, clock), seen in zip(subjects, observations, strict=True):
         # The monotonic offset is the sum of all earlier jumps, which no claim records.
         expected = context.clocks.state(replica).offset_seconds if clock == "wall" else seen.offset_seconds

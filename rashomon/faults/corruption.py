@@ -103,7 +103,9 @@ class Corrupt(Fault):
         return {"bits": "with `damage: truncate`: use `bytes`"} if self.options.damage == "truncate" else {}
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        options, disks, chosen = self.options, _disks(context), self._choose(context, random)
+        options = self.options
+        disks = _disks(context)
+        chosen = self._choose(context, random)
         context.replicas.claim(number, dict.fromkeys(chosen.replicas, ReplicaClaim.DOWN))
         if options.on_exit == "wipe":
             context.last_steps.append(partial(_wipe_after_late_exit, context, number, chosen.replicas))
@@ -126,7 +128,8 @@ class Corrupt(Fault):
         """Choose the targets. Random targets are exchanged for damaged replicas, or repeated injections would soon
         have damaged a majority.
         """
-        cluster, disks = context.cluster, _disks(context)
+        cluster = context.cluster
+        disks = _disks(context)
         chosen = choose_targets(self.options.target, cluster, rng)
         if self.options.target.partition(" of ")[0] not in ("minority", "one"):
             return chosen
@@ -138,7 +141,8 @@ class Corrupt(Fault):
         return chosen if targets == set(chosen.replicas) else with_roles(cluster, list(targets))
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        measurements, damaged = Measurements(), injection.details["damaged"]
+        measurements = Measurements()
+        damaged = injection.details["damaged"]
         for replica, file in damaged.items():
             has_changed = bool(file["flipped_offsets"]) or file["bytes_after"] < file["bytes_before"]
             measurements.add({"replica": replica, **file}, has_changed)

@@ -104,7 +104,8 @@ class MembershipFault(Fault):
 
     def _choose(self, context: FaultContext, number: int, members: Sequence[str], rng: random.Random) -> str:
         """Choose the replica that joins or leaves, and reserve it. Raises `ClusterError` if no replica qualifies."""
-        cluster, target = context.cluster, self.options.target
+        cluster = context.cluster
+        target = self.options.target
         candidates = candidates_of(target, cluster, members if self.leaves else _not_in(members, cluster.replicas))
         if not candidates:
             raise ClusterError(f"no replica matches target {target!r}: the members are {' '.join(members)}")

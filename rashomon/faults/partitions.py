@@ -344,7 +344,8 @@ class Partition(Fault):
         return ignored
 
     def _ignored_by_shape(self, run: RunContext) -> dict[str, str]:
-        shape, target = self.options.shape, self.options.target
+        shape = self.options.shape
+        target = self.options.target
         containers = () if self.options.sides else named_containers(target, run.services)
         ignored = {}
         if shape != "one-way":
@@ -369,7 +370,9 @@ class Partition(Fault):
         if options.sides and not run.is_attached:
             problem = sides_problem(options.sides, run)
             return problem and f"partition: `sides`: {problem}"
-        shape, count, target = options.shape, len(run.members), options.target
+        shape = options.shape
+        count = len(run.members)
+        target = options.target
         if containers := named_containers(target, run.services):
             if not links_of(containers, run.replicas, "clients" if shape == "clients" else "replicas", run.services):
                 return f"partition: {missing_links(target, shape == 'clients')}"
@@ -461,7 +464,8 @@ class Partition(Fault):
         return Cut(links, targets, description, note)
 
     def _cut_off_service(self, context: FaultContext, rng: random.Random) -> Cut:
-        cluster, is_one_way = context.cluster, self.options.shape == "one-way"
+        cluster = context.cluster
+        is_one_way = self.options.shape == "one-way"
         chosen = choose_targets(self.options.target, cluster, rng, context.avoided_states)
         selection = "both" if self.options.clients and not is_one_way else "replicas"
         links = set(links_of(chosen.replicas, cluster.replicas, selection, services_of(cluster)))
@@ -471,7 +475,8 @@ class Partition(Fault):
         return Cut(links, chosen.replicas, " | ".join(filter(None, [*chosen.replicas, " ".join(rest)])), chosen.note)
 
     def _choose_cut(self, context: FaultContext, rng: random.Random) -> Cut:
-        replicas, shape = context.cluster.replicas, self.options.shape
+        replicas = context.cluster.replicas
+        shape = self.options.shape
         members = context.cluster.members()
         if len(backends := without_routers(context.cluster, members)) >= _MIN_REPLICAS.get(shape, 2):
             members = backends

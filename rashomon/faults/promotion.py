@@ -253,7 +253,8 @@ def _wait_for_standbys(context: FaultContext, primary: str, standbys: Sequence[s
 
 def _promote(context: FaultContext, standby: str, old_primary: str, is_running: bool) -> Evidence:
     """Run the command, and wait for its effect. Raises `ClusterError` if it has none."""
-    cluster, operator = cast(RestartableCluster, context.cluster), _operator(context)
+    cluster = cast(RestartableCluster, context.cluster)
+    operator = _operator(context)
     result = operator.promote(standby, old_primary)
     operator.blocks_clients = False
     if result.is_interrupted:

@@ -203,7 +203,8 @@ class Restart(ProcessFault):
         context.replicas.claim(injection.number, {replica: ReplicaClaim.DOWN})
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        steps, rolled = list(injection.details["steps"].values()), injection.details["rolled"]
+        steps = list(injection.details["steps"].values())
+        rolled = injection.details["rolled"]
         if self.options.rolling and rolled < len(injection.targets):
             detail = f"the run ended after {rolled} of {len(injection.targets)} replicas: make the run longer"
             return Evidence(None, detail + self._remarks(steps), steps)

@@ -156,7 +156,8 @@ class ScriptFault(Fault):
         return self._measure(context, injection, expected_code=0)
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
-        number, failures = injection.number, _scripts(context).failures
+        number = injection.number
+        failures = _scripts(context).failures
         try:
             if self.options.heal and number in self._unhealed_targets:
                 self._change(context, number, "heal", is_interruptible=False)
@@ -199,7 +200,8 @@ class ScriptFault(Fault):
         self, context: FaultContext, option: str, replicas: Sequence[str], is_interruptible: bool
     ) -> dict[str, ScriptResult]:
         def run(replica: str) -> ScriptResult:
-            script, seconds = getattr(self.options, option), self.options.timeout_seconds
+            script = getattr(self.options, option)
+            seconds = self.options.timeout_seconds
             return _scripts(context).run_on(replica, script, seconds, is_interruptible=is_interruptible)
 
         return results_by_item(run, replicas)

@@ -132,7 +132,9 @@ def _is_name(target: str, run: RunContext) -> bool:
 
 def unknown_target_problem(target: str, run: RunContext) -> str | None:
     """Return an error message if the target names nothing in this run, and None otherwise."""
-    replicas, parts, services = run.replicas, set(run.parts.values()), run.services
+    replicas = run.replicas
+    parts = set(run.parts.values())
+    services = run.services
     word, part = _split(target)
     words = known_keywords(run.leader_role, *(run.roles or ()))  # a user's protocol may have set the roles to None
     if _is_name(target, run) or (word in words and (not part or part in parts or services.resolve(part))):
@@ -155,7 +157,8 @@ def target_problem(target: str, run: RunContext) -> str | None:
         return None
     if problem := unknown_target_problem(target, run):
         return problem
-    replicas, services = run.replicas, run.services
+    replicas = run.replicas
+    services = run.services
     word, part = _split(target)
     roles = run.roles or ()
     instances = services.resolve(part or "")

@@ -99,7 +99,9 @@ class ProgramSource(CodeSource):
 
         Symbolic links are not resolved, because a program may depend on its name, as the Python of a virtual environment does.
         """
-        located, program, arguments = dict(options), options.get("bin"), options.get("args")
+        located = dict(options)
+        program = options.get("bin")
+        arguments = options.get("args")
         if program and isinstance(program, str):
             path = _absolute(directory, program)
             is_file = os.path.isfile(path)  # noqa: PTH113 - `Path.is_file` raises if a name is too long

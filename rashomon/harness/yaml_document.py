@@ -45,7 +45,9 @@ class DocumentError(BadInput):
     def __init__(self, path: Path, line: int | None, problem: str) -> None:
         problem = redact_input(problem)
         super().__init__(path, line, problem)
-        self.path, self.line, self.problem = path, line, problem
+        self.path = path
+        self.line = line
+        self.problem = problem
 
     def __str__(self) -> str:
         return f"{self.path}{'' if self.line is None else f':{self.line}'}: {self.problem}"
@@ -108,7 +110,8 @@ class Document:
 
     def _parse(self, text: str) -> Any:
         loader = _Loader(text)
-        loader.path, loader.max_items = self.path, self._max_items
+        loader.path = self.path
+        loader.max_items = self._max_items
         try:
             node = loader.get_single_node()
             return None if node is None else self._read(node, (), loader)
@@ -241,7 +244,9 @@ def explain(error: ValidationError, model: type[BaseModel]) -> tuple[str, KeyPat
     """Turn a pydantic error for `model` into a one-sentence message and the key path of the offending value."""
     # Report an unknown key first, because a misspelled key also causes an error about a missing key.
     first = min(error.errors(), key=lambda detail: detail["type"] != "extra_forbidden")
-    key_path, given, message = first["loc"], first["input"], first["msg"]
+    key_path = first["loc"]
+    given = first["input"]
+    message = first["msg"]
     name = key_path[-1] if key_path else "?"
     if first["type"] == "problem":
         return first.get("ctx", {}).get("sentence", message), key_path

@@ -169,7 +169,8 @@ def read_run(directory: Path, path: str) -> ResultEntry:
     """Return the entry of a run. `path` is the directory relative to the results directory."""
     is_running = is_locked(directory)  # check this first: if the run ends meanwhile, its results are complete
     listed = read_listed_run(directory)
-    run, status = listed.result, listed.status
+    run = listed.result
+    status = listed.status
     settings = (
         run.replicas,
         name_with_options(run.system.name, run.system.options, run.system.bugs),
@@ -291,8 +292,10 @@ def _stored_tables(stored: object) -> tuple[ConsistencyTable, ...]:
 
 def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
     findings = as_dictionaries(case.get("findings"))
-    verdict, has_failed = _verdict(case.get("verdict")), bool(case.get("failed_total"))
-    first_seed, runs = as_integer(case.get("first_seed")) or 0, as_integer(case.get("runs")) or 0
+    verdict = _verdict(case.get("verdict"))
+    has_failed = bool(case.get("failed_total"))
+    first_seed = as_integer(case.get("first_seed")) or 0
+    runs = as_integer(case.get("runs")) or 0
     all_valid = verdict == "valid" and not (has_failed or case.get("undecided_total")) and case.get("proving") == runs
     names = (anomaly_name(plain_text(found.get("checker")), plain_text(found.get("anomaly"))) for found in findings)
     retried = as_dictionaries(case.get("regression_seeds"))

@@ -210,7 +210,8 @@ class FindingTracker:
             mark = FindingMark("known" if first else "new", finding, first, is_back=finding.cleared_by is not None)
             self.marks_by_path[run.path].append(mark)
             finding.runs.append(run)
-            finding.cleared_by, finding.valid_since = None, 0
+            finding.cleared_by = None
+            finding.valid_since = 0
             if schedule.variant != "shrunk" or not finding.open_schedules:  # the original run stands for a shrunk run
                 finding.open_schedules.add(schedule)
         if run.status == "valid":

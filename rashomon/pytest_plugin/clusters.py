@@ -17,7 +17,8 @@ class ClusterFactory:
     """Starts the clusters of one test, and stops them afterwards."""
 
     def __init__(self, test: pytest.Item, results: Path) -> None:
-        self._test, self._results = test, results
+        self._test = test
+        self._results = results
         self._clusters: list[InteractiveCluster] = []
 
     def __call__(self, system: str | PathLike[str], **arguments: Any) -> InteractiveCluster:

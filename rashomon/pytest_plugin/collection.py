@@ -22,7 +22,9 @@ class InvalidCampaign(CampaignCase):
     """Takes the place of the cases of a campaign that could not be loaded."""
 
     def __init__(self, error: Exception) -> None:
-        self.name, self.seeds, self.load_error = "invalid campaign", (), error
+        self.name = "invalid campaign"
+        self.seeds = ()
+        self.load_error = error
 
     def run(self) -> NoReturn:
         raise self.load_error

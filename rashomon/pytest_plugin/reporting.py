@@ -9,10 +9,12 @@ from rashomon.harness.errors import MissingAbility, RashomonError, UnexpectedVer
 
 def rewrite_report(report: pytest.TestReport, item: pytest.Item, raised: pytest.ExceptionInfo[BaseException]) -> None:
     """Change the report of a failed test if it raised one of Rashomon's exceptions. `--full-trace` keeps the traceback."""
-    error, options = raised.value, item.config.option
+    error = raised.value
+    options = item.config.option
     if isinstance(error, MissingAbility) and not options.rashomon_no_skip:
         path, line, _ = item.reportinfo()
-        report.outcome, report.longrepr = "skipped", (str(path), (line or 0) + 1, f"Skipped: {error}")
+        report.outcome = "skipped"
+        report.longrepr = (str(path), (line or 0) + 1, f"Skipped: {error}")
         return
     uses_fixture = any(name.startswith("rashomon_") for name in getattr(item, "fixturenames", ()))
     # In other tests, an error such as `BadInput` may come from any line, which only the traceback shows.

@@ -113,7 +113,8 @@ def array_elements(array: re.Match[str]) -> str:
 def _inserted_passwords(insert: re.Match[str]) -> Iterator[SecretPlace]:
     """Yield the strings that the rows of an `INSERT` have in columns such as `password`."""
     columns = re.findall(r"\w+", insert[1])
-    position, remaining = insert.end(), iter(columns)
+    position = insert.end()
+    remaining = iter(columns)
     while field := _SQL_FIELD.match(insert.string, position):
         position = field.end()
         if field["first"]:

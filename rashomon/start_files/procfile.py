@@ -105,7 +105,8 @@ def read_start_lines(path: Path) -> list[PastedLine]:
         location = f"{path}:{index}"
         prompt, start = split_prompt(without_list_mark(texts[index - 1]))
         if prompt == ">" and not (beginnings or is_quotation):  # it empties a file
-            prompt, start = "", texts[index - 1].strip()
+            prompt = ""
+            start = texts[index - 1].strip()
         label = _LABEL.match(start)
         if _CONSOLE_PROMPT.match(start) and not prompt:
             raise BadInput(f"{location}: this line was typed into a console, and not into the shell: {CONSOLE_ADVICE}")
@@ -181,7 +182,8 @@ def _append(lines: list[PastedLine], line: PastedLine) -> None:
         return
     while _COMPUTED_ASSIGNMENT.match(line.command):  # a restart must not compute the value again
         first = commands_of(line.command)[0].text
-        separator, rest = line.command[len(first) :][:1], line.command[len(first) + 1 :].strip()
+        separator = line.command[len(first) :][:1]
+        rest = line.command[len(first) + 1 :].strip()
         if not (separator == ";" and rest and StartLine(run=first).is_shell_setting):
             break
         lines.append(line._replace(command=first))

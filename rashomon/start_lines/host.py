@@ -298,7 +298,8 @@ class OfflineStarts:
 
     def _created_directories(self, name: str) -> set[Path]:
         """Return the outermost directories that a view has in addition to those of the machine and of the steps."""
-        layer, steps = self.children.directory / name, self.children.directory / STEPS
+        layer = self.children.directory / name
+        steps = self.children.directory / STEPS
         paths = {Path("/", path.relative_to(layer)) for path in layer.rglob("*/")}
         new = {path for path in paths if not (path.is_dir() or Path(f"{steps}{path}").is_dir())}
         return {path for path in new if path.parent not in new}

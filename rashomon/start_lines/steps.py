@@ -137,7 +137,8 @@ class Neighbors:
                 if not is_own_process(pid):
                     descriptor = self._keep(linux.open_process(pid))
                     self._process_by_descriptor[descriptor] = replica, pid
-                    inner_id, user = int(status["NSpid"].split()[-1]), int(status["Uid"].split()[0])
+                    inner_id = int(status["NSpid"].split()[-1])
+                    user = int(status["Uid"].split()[0])
                     command_line = "\0".join(replica_processes.arguments_of(pid))
                     yield ReplicaProcess(
                         inner_id, user if os.geteuid() == 0 else 0, status["Name"], command_line, descriptor

@@ -176,7 +176,8 @@ class Interleavings:
     """
 
     def __init__(self, system: ExternalSystem, address: str) -> None:
-        self._system, self._address = system, address
+        self._system = system
+        self._address = address
         self._number = random.randrange(100_000)  # a running cluster may still hold the keys of an earlier invocation
         self._is_examined = False
         self.unsupported_steps: dict[str, str] = {}

@@ -61,7 +61,8 @@ def mongodb(host: str) -> ReplicaDigest:
 
 def read_digests(read: ReadDigest, hosts: Sequence[str]) -> dict[str, ReplicaDigest]:
     """Return the digests of the replicas that respond. Raises an error if none does."""
-    digests, errors = {}, []
+    digests = {}
+    errors = []
     for host in hosts:
         try:
             digests[host] = read(host)

@@ -38,7 +38,8 @@ _SUBSCRIPTIONS_WITHOUT_TABLE = f"""
 
 class PostgreSQLByUrl(PostgreSQL):
     def connect(self, host: str, timeout: float) -> None:
-        self.timeout, self.table = timeout, self.options["table"]
+        self.timeout = timeout
+        self.table = self.options["table"]
         self.options = {**self.options, "local_reads": False}
         login = {**self.options["login"], "connect_timeout": max(2, math.ceil(timeout))}
         if self.options["has_links"]:  # `host` keeps the server's name, against which its certificate is verified

@@ -84,7 +84,8 @@ def every_form(scheme: str, tables: Sequence[str], options: Mapping[str, Any], p
     """Return a statement of each form that reads and appends take with these options, for new keys that start with `prefix`."""
     lookups = ("primary", "secondary") if options["lookup"] == "mixed" else (options["lookup"],)
     upserts = ("native", "update-first") if options["upsert"] == "mixed" else (options["upsert"],)
-    statements, reads = [], []
+    statements = []
+    reads = []
     for lookup, upsert in product(lookups, upserts):
         key = f"{prefix}-{lookup}-{upsert}"
         reads.append(["r", key, None])

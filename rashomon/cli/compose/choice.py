@@ -141,7 +141,8 @@ class Guess:
         hints = [port for port in map(int, self._hints(service)) if 0 < port < 2**16]
 
         def unlikelihood(port: int) -> tuple[bool, ...]:
-            protocol, is_declared = protocols.get(str(port), ""), port in service.ports
+            protocol = protocols.get(str(port), "")
+            is_declared = port in service.ports
             is_other = port in _MAIL_PORTS or (port in _OTHER_PORTS and port not in hints)
             return protocol != "http", protocol != "", not is_declared, is_other, port not in hints
 
@@ -237,7 +238,8 @@ class Guess:
         return is_unknown_cluster and any(member.name in user.dependencies() for user in users for member in group)
 
     def _rank(self, group: Group) -> tuple[int, ...]:
-        first, size = group[0], size_of(group)
+        first = group[0]
+        size = size_of(group)
         role = self.roles[first.name]
         if role is Role.DATABASE:
             has_sentinels = _title(first) == "Redis" and size > 1 and Role.SENTINEL in self.roles.values()

@@ -119,7 +119,8 @@ def test_command(
     from rashomon.cli.maelstrom.translation import find_program, make_campaign, reject_ignored_flags, remarks_on
 
     with json_output("maelstrom test", print_json) as fields:
-        settings, node_program = pop_settings(options), find_program(program, arguments)
+        settings = pop_settings(options)
+        node_program = find_program(program, arguments)
         reject_ignored_flags(settings)
         remarks = [*pop_ignored(options), *remarks_on(settings, node_program)]
         first_seed = random.randint(1, _MAX_RANDOM_SEED) if seed is None else seed

@@ -135,7 +135,8 @@ class _Name(click.types.StringParamType):
     """One of several known names. A misspelled name gets a suggestion."""
 
     def __init__(self, kind: str, known: Iterable[str]) -> None:
-        self.name, self._known = kind, tuple(known)
+        self.name = kind
+        self._known = tuple(known)
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
         if value not in self._known:

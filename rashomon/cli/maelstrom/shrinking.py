@@ -117,7 +117,8 @@ def _find_lighter_run(
 def _lighter_loads(spec: RunSpec, result: RunResult) -> Iterator[tuple[float, float]]:
     """Yield durations and rates. A shorter run keeps the races between requests, and a lower rate keeps the faults."""
     ends = [finding.prefix_end / SECOND + 1 for finding in result.findings if finding.prefix_end is not None]
-    duration, rate = round(min([spec.duration_seconds, *ends]), 1), spec.clients.rate_per_second
+    duration = round(min([spec.duration_seconds, *ends]), 1)
+    rate = spec.clients.rate_per_second
     for requests in _LIGHT_REQUESTS:
         if not rate or (result.replayable and requests * _MIN_SAVING > result.operations.total):
             return

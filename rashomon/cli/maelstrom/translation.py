@@ -112,7 +112,8 @@ def _given_workload_settings(settings: MaelstromSettings) -> Iterator[tuple[str,
 
 def _workload_options(settings: MaelstromSettings) -> dict[str, Any]:
     """Return the given options that the workload has. Raises `BadInput` with the flag of a value that it rejects."""
-    model, options = WORKLOADS[settings.workload].Options, {}
+    model = WORKLOADS[settings.workload].Options
+    options = {}
     for flag, option, value in _given_workload_settings(settings):
         if option in model.model_fields:
             options[option] = value

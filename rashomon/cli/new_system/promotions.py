@@ -58,7 +58,8 @@ def with_operator_commands(start: ReplicaSetup, examples: str, program: str) -> 
 
 def _lines_among_examples(text: str, program: str) -> Iterable[tuple[str, str]]:
     """In a README, such a line counts only if it calls the client, since it may be prose."""
-    is_labelled, client = has_labels(text), (program or "curl").split()[0]
+    is_labelled = has_labels(text)
+    client = (program or "curl").split()[0]
     for _, line in joined_lines(as_typed(text), lambda line: bool(OPERATOR_LINE.match(line))):
         if label := OPERATOR_LINE.match(line):
             command = split_prompt(without_backticks(line[label.end() :].strip()))[1]

@@ -77,7 +77,8 @@ class ReplicaSetup(NamedTuple):
     @property
     def campaign(self) -> str:
         """The YAML text of a first campaign that suits these replicas, without the `systems` key."""
-        faults, replicas = "{both: [partition, kill]}", ""
+        faults = "{both: [partition, kill]}"
+        replicas = ""
         if "run" in self.keys:
             replicas = "replicas: 3\n"
         elif "addresses" in self.keys:

@@ -108,7 +108,8 @@ def summarize_runs(
     """
     summary = JobSummary(title, ("Case", "Verdict", "Faults verified", "Failover", "What happened"))
     for run in runs:
-        verdict, passes = Text.from_markup(run_cell(run)).plain, run.as_expected
+        verdict = Text.from_markup(run_cell(run)).plain
+        passes = run.as_expected
         cells = (
             run.case,
             verdict,

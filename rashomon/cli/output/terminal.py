@@ -110,7 +110,9 @@ class LiveDisplay:
         If the output is not a terminal, `line` is printed every `line_seconds` (default: 5). Without `line`, nothing
         is printed there.
         """
-        self._out, self._line, self._delay_seconds = out, line, delay_seconds
+        self._out = out
+        self._line = line
+        self._delay_seconds = delay_seconds
         self.line_seconds = line_seconds or _LINE_EVERY_SECONDS
         self._live = (
             Live(get_renderable=view, console=out, refresh_per_second=4, transient=True) if out.is_terminal else None

@@ -86,7 +86,9 @@ class CampaignCase:
     def __init__(self, specs: Sequence[RunSpec], directory: Path, results: Path) -> None:
         self.name = specs[0].case if len(specs) == 1 else without_seed(specs[0].case)
         self.seeds = tuple(spec.seed for spec in specs)
-        self._specs, self._directory, self._results = specs, directory, results
+        self._specs = specs
+        self._directory = directory
+        self._results = results
 
     def run(self) -> CampaignResults:
         """Run the case, and return its results. This raises the same exceptions as `rashomon.run`."""

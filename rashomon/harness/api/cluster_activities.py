@@ -35,9 +35,13 @@ class ClusterFault:
     """The measurement that shows that the targets work again. None until `heal` or the `with` block heals the fault."""
 
     def __init__(self, session: ClusterSession, injected: InjectedFault) -> None:
-        self.name, self.targets, self.description = injected.name, injected.targets, injected.description
-        self.evidence, self.healing = injected.evidence, None
-        self._session, self._number = session, injected.number
+        self.name = injected.name
+        self.targets = injected.targets
+        self.description = injected.description
+        self.evidence = injected.evidence
+        self.healing = None
+        self._session = session
+        self._number = injected.number
 
     def heal(self) -> None:
         """Heal the fault, unless it has been healed already. Raises `FaultFailed` if its targets do not work again."""
@@ -71,7 +75,8 @@ class BackgroundWorkload:
     """The clients that `InteractiveCluster.workload` has started. The end of its `with` block stops them."""
 
     def __init__(self, session: ClusterSession, clients: InteractiveClients, rate_per_second: float) -> None:
-        self._session, self._clients = session, clients
+        self._session = session
+        self._clients = clients
         self._workload: BackgroundClients = clients.start_workload(rate_per_second)
 
     @property
@@ -84,7 +89,8 @@ class BackgroundWorkload:
         __tracebackhide__ = True  # for pytest
         require_number("operations", operations)
         require_number("timeout_seconds", timeout_seconds)
-        before, deadline = self.outcomes["ok"], time.monotonic() + timeout_seconds
+        before = self.outcomes["ok"]
+        deadline = time.monotonic() + timeout_seconds
         while (succeeded := self.outcomes["ok"] - before) < operations:
             if not self._session.is_working:
                 raise self._session.ended_error()

@@ -42,7 +42,8 @@ class Reply:
         outcome = result.outcome
         self.type, self.ok = outcome.type, outcome.type == "ok"
         self.error = None if self.ok else outcome.error or "no reason given"
-        self.replica, self.attempts = result.replica, result.attempts
+        self.replica = result.replica
+        self.attempts = result.attempts
         self._value = deepcopy(outcome.result)
         arguments = [argument for argument in (operation["key"] or None, operation["value"]) if argument is not None]
         self._call = f"{operation['f']}({', '.join(f'{argument!r:.80}' for argument in arguments)}) on {self.replica}"
@@ -82,7 +83,9 @@ class ClusterClient:
     """
 
     def __init__(self, session: ClusterSession, replica: str | None, retry_seconds: float) -> None:
-        self._session, self._replica, self._retry_seconds = session, replica, retry_seconds
+        self._session = session
+        self._replica = replica
+        self._retry_seconds = retry_seconds
 
     def read(self, key: str) -> Reply:
         """Read a key. The value of a register that was never written is None."""
@@ -120,7 +123,8 @@ class ClusterClient:
         return Reply(call.operation, self._session.use(send))
 
     def _validate(self, operation: Operation, phases: InteractivePhases) -> None:
-        spec, f = self._session.spec, operation["f"]
+        spec = self._session.spec
+        f = operation["f"]
         functions = [*MACHINES[spec.machine].functions] if spec.machine else functions_of(spec.workload.name)
         if f not in functions:
             raise BadInput(

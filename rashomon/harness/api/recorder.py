@@ -65,7 +65,8 @@ class Recorder:
         types = not_done if isinstance(not_done, tuple) else (not_done,)
         if not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in types):
             raise BadInput(f"not_done={not_done!r:.80}: give an exception class, or a tuple of them")
-        self._clock, self._not_done = clock, types
+        self._clock = clock
+        self._not_done = types
         self._lock = threading.RLock()
         self._events: list[Event] = []
         self._origin: float | None = None
@@ -205,7 +206,8 @@ class RecordedOperation:
     __slots__ = ("_invocation", "_outcome", "_recorder", "_result")  # so that a misspelled `result` is an error
 
     def __init__(self, recorder: Recorder, invocation: Event) -> None:
-        self._recorder, self._invocation = recorder, invocation
+        self._recorder = recorder
+        self._invocation = invocation
         self._result = _UNSET
         self._outcome: Outcome | None = None
 

@@ -44,7 +44,9 @@ class ClusterSession:
         """Prepare the run without starting anything. `base` is the directory that holds the user's classes."""
         self.spec = spec
         self.client_bugs: dict[str, str] = {}
-        self._base, self._results, self._checks_client = base, results, checks_client
+        self._base = base
+        self._results = results
+        self._checks_client = checks_client
         self._directory: Path | None = None
         self._phases: InteractivePhases | None = None
         self._interrupt = threading.Event()

@@ -276,7 +276,9 @@ def is_synchronous(call: SuspendedCall, flags: int) -> bool:
 
 def describe_write(call: SuspendedCall, offset: int, flags: int) -> WriteCall:
     """Describe one of the `WRITES` or `COPIES`, given the state of its descriptor."""
-    number, arguments, options = call.number, call.arguments, _options_of(call)
+    number = call.number
+    arguments = call.arguments
+    options = _options_of(call)
     length = arguments[4 if number in COPIES else 3 if number == Syscall.SENDFILE else 2]
     position = _NO_OFFSET
     if number in (Syscall.WRITEV, Syscall.PWRITEV, Syscall.PWRITEV2):

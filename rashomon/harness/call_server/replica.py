@@ -61,7 +61,8 @@ class ReplicaOffsets:
 
     def observe(self, kind: ClockKind) -> dict[str, Any]:
         """Return the reported readings of a clock, and check the offset in the memory of every process."""
-        names_by_tid, shifted = self.programs(), set()
+        names_by_tid = self.programs()
+        shifted = set()
         for tid, process in _redirected(names_by_tid):
             with suppress(*INACCESSIBLE):
                 if process.offset_ns(kind) == self.offsets_ns[kind]:

@@ -121,7 +121,8 @@ class UndoFile:
         self._is_resized, self._least_size = False, END
         if (start, end) == (0, END) and not (self.is_mapped or self._failed):
             os.close(self._durable)
-            self._durable, self._saved = None, ByteRanges()
+            self._durable = None
+            self._saved = ByteRanges()
         else:
             size = min(self.size, max(end, os.fstat(self._durable).st_size))
             os.ftruncate(self._durable, size)

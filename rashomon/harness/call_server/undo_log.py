@@ -153,7 +153,8 @@ class UndoLog:
         try:
             file = UndoFile(os.open(link, os.O_RDONLY | os.O_NONBLOCK))
         except (PermissionError, BlockingIOError):  # the file is write-only, or has a lease
-            file, is_tracked = UndoFile(os.open(link, os.O_PATH)), False
+            file = UndoFile(os.open(link, os.O_PATH))
+            is_tracked = False
         if identity_of(os.fstat(file.descriptor)) != identity_of(status):  # another thread has reused the descriptor
             file.close()
             return None
@@ -214,7 +215,8 @@ class UndoLog:
                 self._closed[identity] = entry
             self._direct.discard(entry)
             self._entries.pop(identity).file.close()
-        self._pruned_at, self._open_after_pruning = self._last_call_at, len(self._entries)
+        self._pruned_at = self._last_call_at
+        self._open_after_pruning = len(self._entries)
 
     # Changes
 

@@ -57,7 +57,8 @@ class HeldFutexWait(HeldSleep):
 
 def finish_due(waits: list[HeldSleep]) -> list[HeldSleep]:
     """Complete the waits that are over, and return those that remain."""
-    remaining, now_ns = [], time.monotonic_ns()
+    remaining = []
+    now_ns = time.monotonic_ns()
     for wait in waits:
         if (result := wait.result(now_ns)) is not None:
             wait.call.finish(result)

@@ -88,7 +88,9 @@ def ignored_in_sections(case: RunSpec, stated: RunSpec, *workload_place: str | i
     """Yield the keys of `clients`, `checks`, `simulation` and the workload that have no effect. `stated` is the case before it
     got its defaults.
     """
-    clients, checks, checkers = stated.clients, stated.checks, checker_names(case)
+    clients = stated.clients
+    checks = stated.checks
+    checkers = checker_names(case)
     reasons: dict[str, str] = {}
     if not case.clients.rate_per_second:
         reasons |= dict.fromkeys(("bursts_at", "spread"), "without `rate_per_second`: add that")
@@ -237,7 +239,8 @@ def check_checker_fit(case: RunSpec) -> list[IgnoredSetting]:
 
 def _can_read(checker_name: str, case: RunSpec) -> bool:
     name, options = case.workload.name, case.workload.options
-    workload, checker = WORKLOADS[name], CHECKERS[checker_name]
+    workload = WORKLOADS[name]
+    checker = CHECKERS[checker_name]
     traits = declared_traits(checker, CheckerTraits)
     if checker_name not in CHECKERS.paths or checker_name in workload.checkers_for(options):
         return True

@@ -183,7 +183,8 @@ def _check_places(case: RunSpec) -> None:
 
     `places` may name more replicas than the case has, because `--replicas` can reduce the size of the cluster.
     """
-    places, between = case.simulation.places, case.simulation.between_places_ms
+    places = case.simulation.places
+    between = case.simulation.between_places_ms
     if not places and "between_places_ms" in case.simulation.model_fields_set:
         raise validation_error(
             "`between_places_ms` needs `places`: define them, such as {paris: [n1], boston: [n2]}", "simulation"
@@ -435,7 +436,8 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
     """Reject a fault that this cluster does not support, or whose target does not exist in it."""
     traits = fault_traits(choice.fault)
     _reject(system.problem_of_faults or system.problem_of_fault(case, choice.fault, traits, choice.options), *key_path)
-    fault_class, context = FAULTS[choice.fault], fault_context(case, system)
+    fault_class = FAULTS[choice.fault]
+    context = fault_context(case, system)
     _reject(fault_class(fault_class.Options.model_validate(choice.options)).unsupported_reason(context), *key_path)
     _reject(explored_targets_problem(fault_class, context), *key_path)
 

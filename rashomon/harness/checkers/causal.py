@@ -380,14 +380,17 @@ class Causal(Checker):
 
     def _minimal_finding(self, anomaly: Anomaly, operations: Sequence[HistoryOperation]) -> Finding | None:
         """Return a finding of the same anomaly with fewer operations, or None if all of the operations are needed."""
-        kept, smaller = list(operations), None
+        kept = list(operations)
+        smaller = None
         index = 0
         while index < len(kept):
             fewer = kept[:index] + kept[index + 1 :]
             checker = type(self)(minimize=False)
             checker._check_graph(CausalGraph(PairedOperations(fewer)), Budget(Limits()))
             if [finding.anomaly for finding in checker._findings] == [anomaly]:
-                kept, smaller, index = fewer, checker._findings[0], 0
+                kept = fewer
+                smaller = checker._findings[0]
+                index = 0
             else:
                 index += 1
         return smaller
@@ -482,7 +485,8 @@ class Convergent(Causal):
 
     def _add_disagreement(self, cycle: list[CausalOperation], earlier: _WriteOrder, budget: Budget) -> None:
         self._broken += 1
-        proof, parts = [], []
+        proof = []
+        parts = []
         for node, following, path in _shortened_cycle(cycle, earlier, budget):
             if path:
                 read = path[-1]

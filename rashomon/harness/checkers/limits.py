@@ -115,7 +115,8 @@ class Budget:
         """Limit the enclosed work to a fraction of the remaining time, but at most `max_seconds`. `check` enforces the
         limit.
         """
-        outer, now = self._current_deadline, time.monotonic()
+        outer = self._current_deadline
+        now = time.monotonic()
         self._current_deadline = min(outer, now + min(max_seconds, fraction * (outer - now)))
         try:
             yield

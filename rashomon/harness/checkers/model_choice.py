@@ -95,7 +95,8 @@ def _describe_closest_rejection(models: list[Model], record: PairedOperations, l
         return next(operation for operation in record.operations if model.problem(operation) is not None)
 
     closest = max(models, key=lambda model: first_rejected(model).began)
-    operation, names = first_rejected(closest), " and ".join(model.name for model in models)
+    operation = first_rejected(closest)
+    names = " and ".join(model.name for model in models)
     return f"{locate(operation)}: {closest.problem(operation)} (none of the models {names} accepts this history)"
 
 

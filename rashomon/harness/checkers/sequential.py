@@ -139,7 +139,8 @@ class Sequential(OperationsChecker):
 
     def _explain(self, search: _SequentialSearch, needed: list[HistoryOperation]) -> Finding:
         """Reduce a violation to a few operations that are not sequentially consistent, regardless of all other operations."""
-        search.steps, is_minimal = 0, False
+        search.steps = 0
+        is_minimal = False
         with suppress(Stopped):
             for key in dict.fromkeys(
                 operation.key for operation in needed

@@ -80,7 +80,8 @@ class Children:
         Syncs are instant in memory. A kill or a simulated power loss (`rashomon.node.synced`) loses the same data as on
         a disk.
         """
-        data, memory = self.record.data, self.record.memory
+        data = self.record.data
+        memory = self.record.memory
         if self._max_stored_bytes is not None:
             with suppress(OSError):
                 if shutil.disk_usage(memory.parent).free >= self._max_stored_bytes:

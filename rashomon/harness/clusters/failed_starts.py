@@ -62,7 +62,8 @@ def keep(
 
     Returns the new entry, or None if `save_logs` wrote no logs or the entry could not be written.
     """
-    directory, by_hand = current_directory(), save_logs is None
+    directory = current_directory()
+    by_hand = save_logs is None
     try:
         path = _root() / f"{time.time_ns()}-{os.getpid()}"
         path.mkdir()

@@ -26,8 +26,10 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
     """Repeat the system's `assemble_command`, if it has one, until it succeeds. Raises `ClusterError` if a replica
     exits or the deadline passes.
     """
-    place, command = replicas.places[replicas.names[0]], replicas.system.assemble_command
-    variables, notices = replicas.system.environment(place), WaitNotices()
+    place = replicas.places[replicas.names[0]]
+    command = replicas.system.assemble_command
+    variables = replicas.system.environment(place)
+    notices = WaitNotices()
     while command and (
         reason := replicas.host.execute(place, command, variables, max(0.0, deadline - timing.monotonic()))
     ):

@@ -98,7 +98,8 @@ def services(replicas: int, system: System, detached: bool = False) -> RealClust
 
 def running_replicas(replicas: int, system: System, detached: bool = False) -> RealCluster:
     assert isinstance(system, ExternalSystem)
-    addresses, children = _addresses(replicas, system), Children(system, replicas, detached)
+    addresses = _addresses(replicas, system)
+    children = Children(system, replicas, detached)
     network = NamespacesToRunning(addresses, children)
     network.private_project = system.client_kind.private_directory
     return RealCluster(Running(addresses, children), network, system, replicas)
@@ -106,7 +107,8 @@ def running_replicas(replicas: int, system: System, detached: bool = False) -> R
 
 def running_behind_proxies(replicas: int, system: System, detached: bool = False) -> RealCluster:
     assert isinstance(system, ExternalSystem)
-    addresses, children = _addresses(replicas, system), Children(system, replicas, detached)
+    addresses = _addresses(replicas, system)
+    children = Children(system, replicas, detached)
     return RealCluster(Running(addresses, children), ProxiesToRunning(addresses, children, system), system, replicas)
 
 

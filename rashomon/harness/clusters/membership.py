@@ -63,7 +63,8 @@ class ClusterMembership:
             self._changing_members.release()
 
     def _change_members(self, f: Literal["join", "leave"], replica: str, deadline: float) -> MemberChange:
-        change, members = MemberChange(f, replica), self.members()
+        change = MemberChange(f, replica)
+        members = self.members()
         others = [other for other in self._replicas.names if other not in members]
         requests = request_until_confirmed(change, [*members, *others])
         request = next(requests)

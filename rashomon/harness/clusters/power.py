@@ -107,7 +107,8 @@ class ReplicaLog(NamedTuple):
             if failure:
                 raise ClusterError(f"the call server may have missed a sync ({failure})")
             name_by_inode = {path.stat().st_ino: name for name, path in paths_by_name.items()}
-            files, deleted = {}, []
+            files = {}
+            deleted = []
             for *fields, changes in rows:
                 file = LoggedFile._make([*fields, changes and UnsyncedChanges(*changes)])
                 path = str(Path(file.path).readlink())
@@ -169,7 +170,8 @@ def _with_undone_entries(loss: Loss, log: _TakenLog, tracked_name: TrackedName, 
 
 
 def _roll_back_all(files: Mapping[str, LoggedFile], partial: PartialWrites, only_failed: bool) -> Loss:
-    kept, lost_files = {}, []
+    kept = {}
+    lost_files = []
     for name, file in files.items():
         status = Path(file.path).stat()
         if name.startswith("/") or _is_spared(name, partial.synced_names):
@@ -185,7 +187,8 @@ def _roll_back_all(files: Mapping[str, LoggedFile], partial: PartialWrites, only
                 if is_scratch or _is_synchronous(target):
                     continue
                 if only_failed:
-                    count, left = _drop_failed(file.changes, durable.fileno(), target), None
+                    count = _drop_failed(file.changes, durable.fileno(), target)
+                    left = None
                 else:
                     count, left = _roll_back(shown, file, durable.fileno(), target, partial)
             if count or Path(file.path).stat().st_size != status.st_size:

@@ -77,7 +77,8 @@ def is_group_alive(group: int) -> bool:
 
 def find_marked(mark: str) -> list[ProcessId]:
     """Return this user's processes that have `mark` (`NAME=value`) in their environment. Empty on systems without /proc."""
-    processes, entry = [], mark.encode()
+    processes = []
+    entry = mark.encode()
     for pid in filter(str.isdigit, os.listdir(_PROC) if _PROC.is_dir() else ()):  # noqa: PTH208 (paths are slow to create)
         # The process may have exited, or belong to another user.
         with suppress(OSError), open(f"{_PROC}/{pid}/environ", "rb", buffering=0) as file:  # noqa: PTH123

@@ -100,7 +100,8 @@ class Promotions:
         return ""
 
     def _rejoin(self, replica: str, primary: str) -> Generator[float, None, None]:
-        replicas, promoted = self._replicas, self._replicas.promoted
+        replicas = self._replicas
+        promoted = self._replicas.promoted
         result = yield from self._operate("rejoin", replica, primary)
         if result.exit_code != 0:
             replicas.fenced |= {replica}

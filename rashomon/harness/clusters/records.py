@@ -182,7 +182,8 @@ class ClusterRecord:
 
     def stop_children(self) -> int:
         """Kill all remaining processes of the cluster, including paused processes. Returns the number of processes killed."""
-        killed, deadline = set[ProcessId](), time.monotonic() + _STOP_SECONDS
+        killed = set[ProcessId]()
+        deadline = time.monotonic() + _STOP_SECONDS
         # The controller goes first, because it could restart a process or write the record again.
         controller = self.controller
         while controller and controller.pid != os.getpid() and kill(controller) and time.monotonic() < deadline:

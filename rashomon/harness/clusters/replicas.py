@@ -140,7 +140,9 @@ class ReplicaSet:
     def prepare_start(self, places: Mapping[str, Place]) -> None:
         """Register containers that are down, so that the caller can `start_first` them in its own order."""
         self._locks = {name: threading.RLock() for name in places}
-        self._down_on_purpose, self._dead, self.finished = set(places), set(), set()
+        self._down_on_purpose = set(places)
+        self._dead = set()
+        self.finished = set()
         self._options_at_start.clear()
         self._restart_doubts.clear()
         self.places = dict(places)

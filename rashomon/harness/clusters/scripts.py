@@ -74,7 +74,8 @@ class ClusterScripts:
             raise ClusterError(problem)
 
     def repeat(self, name: str) -> Generator[float, None, str]:
-        replicas, system = self._replicas, self._replicas.system
+        replicas = self._replicas
+        system = self._replicas.system
         if name == "recover" and (problem := replicas.known_failure() or (yield from self._await_start_steps())):
             return problem
         if name == "recover" and self.promotions and (problem := (yield from self.promotions.rejoin_all())):
@@ -130,7 +131,8 @@ class ClusterScripts:
     def operate(self, name: OperatorCommand, replica: str, primary: str) -> Generator[float, None, ScriptResult]:
         """Run the command `promote` or `rejoin` for a replica. `primary` is the replica to replace or to follow."""
         replicas = self._replicas
-        place, command = replicas.places[replica], command_of(replicas.system, name, replica)
+        place = replicas.places[replica]
+        command = command_of(replicas.system, name, replica)
         with replicas.as_step(self._programs(place, command), command, replica, primary) as step:
             return (yield from self._run(f"{name}-{replica}", place, step, replicas.ready_seconds))
 
@@ -151,7 +153,8 @@ class ClusterScripts:
         is_interruptible: bool = True,
         cancel: threading.Event | None = None,
     ) -> Generator[float, None, ScriptResult]:
-        deadline, host = timing.monotonic() + seconds, self._replicas.host
+        deadline = timing.monotonic() + seconds
+        host = self._replicas.host
         with self._unique(name) as unique, closing(host.start_script(unique, place, step.programs)) as process:
             while (code := process.exit_code()) is None and timing.monotonic() < deadline:
                 step.serve()

@@ -80,7 +80,9 @@ class Supervisor:
     def start(self, places: Mapping[str, Place], interrupt: threading.Event) -> None:
         """Start each container as soon as its dependencies allow. Raises `ClusterError`, and returns early on `interrupt`."""
         self.stop()
-        self._interrupt, self._is_running, self._notices = interrupt, False, WaitNotices()
+        self._interrupt = interrupt
+        self._is_running = False
+        self._notices = WaitNotices()
         for state in (self._faults, self._started_at, self._restarts, self._delays, self._due, self._early_exits):
             state.clear()
         self._replicas.prepare_start(places)
@@ -200,7 +202,8 @@ class Supervisor:
     def review(self, death: Death) -> Death | None:
         """Schedule the restart of a container that has exited. Returns what to report, or None to report nothing."""
         name = death.replica
-        instance, container = self._host.instances[name], self._host.container(name)
+        instance = self._host.instances[name]
+        container = self._host.container(name)
         death = death._replace(service=instance.service if name in self._replicas.names else "")
         self._due.pop(name, None)
         if death.by_fault:
@@ -258,7 +261,9 @@ class Supervisor:
         """Return the containers that a container needs, directly or indirectly. Many files omit `depends_on`, so a
         connection counts too, unless it is between replicas.
         """
-        instances, replicas, used = self._host.instances, self._replicas.names, set[Link]()
+        instances = self._host.instances
+        replicas = self._replicas.names
+        used = set[Link]()
         with suppress(NetworkError, ClusterError):
             used = {link for link in self._used_links() if link.source not in replicas or link.target not in replicas}
         found = [name]

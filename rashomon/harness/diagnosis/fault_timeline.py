@@ -98,7 +98,8 @@ def _intervals(replica: str, samples: Sequence[dict[str, Any]], end: int) -> lis
 
 def _interval(replica: str, sample: dict[str, Any], ended: int) -> RoleInterval:
     leader = sample.get("leader")
-    up, is_member = sample.get("state") == "up", sample.get("member") is not False
+    up = sample.get("state") == "up"
+    is_member = sample.get("member") is not False
     return RoleInterval(
         replica=replica,
         began=int(sample["time"]),

@@ -77,7 +77,8 @@ def read_log_lines(
 
 def read_virtual_logs(run: Path) -> tuple[dict[str, list[str]], list[str]]:
     """Return the lines of each replica's log, and the replicas whose logs are too long to be read completely."""
-    logs, unread = {}, []
+    logs = {}
+    unread = []
     for file in sorted((run / "logs").glob("*.log")):
         if file.is_file() and not file.is_symlink():
             with suppress(OSError), file.open("rb") as log:
@@ -111,7 +112,8 @@ def logs_with_times(run: Path) -> list[tuple[Path, list[tuple[int, int]]]]:
     times: dict[str, list[tuple[int, int]]] = {}
     try:
         for sample in SavedHistory(run / "log-times.jsonl"):
-            time, size = as_integer(sample.get("time")), as_integer(sample.get("bytes"))
+            time = as_integer(sample.get("time"))
+            size = as_integer(sample.get("bytes"))
             if time is not None and size is not None:
                 times.setdefault(str(sample.get("replica")), []).append((size, time))
     except OSError:

@@ -103,7 +103,8 @@ def check_assertions(
     assertions: Mapping[str, Assertion], scripts: ScriptRunner, history: History, seconds: float, doubt: str
 ) -> Task[None]:
     """Repeat each assertion until it holds or `seconds` end. `doubt` says why a failure would not prove a bug."""
-    pending, deadline = dict(assertions), timing.monotonic() + seconds
+    pending = dict(assertions)
+    deadline = timing.monotonic() + seconds
     attempts: dict[str, list[_AttemptOutcome]] = {name: [] for name in assertions}
     while pending:
         is_last = timing.monotonic() >= deadline

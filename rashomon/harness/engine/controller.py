@@ -163,7 +163,8 @@ def _abort_with_starter(starter: socket.socket, started: threading.Event) -> Non
 def main() -> None:
     if os.fork():  # the command that started this process must not remain its parent
         os._exit(0)
-    starter, started = socket.socket(fileno=int(sys.argv[1])), threading.Event()
+    starter = socket.socket(fileno=int(sys.argv[1]))
+    started = threading.Event()
     starter.set_inheritable(False)
     if (request := read_message(starter)) is None:
         return

@@ -119,7 +119,8 @@ class Injector:
         """Inject a fault, measure its effect, and record both. An inconclusive measurement is repeated until the time
         `until`, in seconds on the history's clock.
         """
-        planned, fault = attempt.planned, attempt.fault
+        planned = attempt.planned
+        fault = attempt.fault
         self._active.add(planned.number)
         attempt.packets_before = self._packets_hit()
         trigger: dict[str, Any] = {} if cause is None else {"trigger": cause.event}
@@ -175,7 +176,9 @@ class Injector:
         """Heal a fault, measure whether its targets work again, and record both. Call this after every `inject`, even
         after a failure.
         """
-        planned, fault, injection = attempt.planned, attempt.fault, attempt.injection
+        planned = attempt.planned
+        fault = attempt.fault
+        injection = attempt.injection
         self.record("invoke", "heal", planned, **self._overall_effect(attempt))
         self._active.discard(planned.number)
         self.last_healed = self.in_effect.pop(planned.number, self.last_healed)

@@ -105,7 +105,8 @@ class LiveCluster:
     @classmethod
     def of(cls, cluster: RealCluster, history: History, seed: int | None = None) -> Self:
         """Wrap a real cluster on which a run has begun."""
-        system, hits_packets = cluster.system, cluster.packets_hit() is not None
+        system = cluster.system
+        hits_packets = cluster.packets_hit() is not None
         context = run_context(
             cluster.kind, cluster.replicas, system, system.title_for_people, system.parts, hits_packets
         )
@@ -187,7 +188,8 @@ class LiveCluster:
         """
         with self._changing:
             fault, options = self._prepare(name, options)
-            number, now = len(self._attempts) + 1, self._injector.now()
+            number = len(self._attempts) + 1
+            now = self._injector.now()
             planned = PlannedInjection(now, now, name, options, number, self._random.getrandbits(63))
             attempt = self._attempts[number] = FaultAttempt(planned, fault)
             # Register the fault first, so that it can still be healed if this call is interrupted.

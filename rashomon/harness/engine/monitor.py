@@ -197,7 +197,8 @@ def sample_log_sizes(
     known: dict[str, int] = {}
     stopping = False
     while True:
-        now, sizes = history.now(), cluster.log_sizes()
+        now = history.now()
+        sizes = cluster.log_sizes()
         if not sizes:
             return
         if longer := {replica: size for replica, size in sizes.items() if size != known.get(replica)}:
@@ -302,7 +303,9 @@ def _samples(
     """Return a status sample of the replica. If its role has changed since the time `before`, add a sample for the time
     of the change.
     """
-    now, state, status = history.now(), None, None
+    now = history.now()
+    state = None
+    status = None
     with suppress(ClusterError):
         state = cluster.state(replica)
         status = cluster.status(replica) if state == "up" and sends_request else None

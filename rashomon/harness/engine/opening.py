@@ -94,7 +94,9 @@ class Opening:
         return seconds
 
     def _warm_up(self) -> None:
-        spec, runtime, plan = self._spec, self._clients.runtime, self._nemesis.plan
+        spec = self._spec
+        runtime = self._clients.runtime
+        plan = self._nemesis.plan
         streams = spec.nemesis.streams
         if not streams or spec.clients.idle:
             return

@@ -454,7 +454,8 @@ class Phases:
     def _probe(self) -> None:
         if self._spec.scenario is not None or not self._spec.minimum_operations:
             return
-        seconds, problem = self._spec.recovery_seconds, None
+        seconds = self._spec.recovery_seconds
+        problem = None
         errors = self.clients.probe(seconds)
         if any(kind.f == ENQUEUE for kind in errors) and self._was_queue_full():
             errors = self.clients.probe(seconds)
@@ -556,7 +557,8 @@ class Phases:
         if faults := self._active_faults():
             self.clients.activity.faults_began(self._history.now())
         if self._runtime.now() >= self._operations_check_at:
-            self._operations_check_at, self._unusable = math.inf, find_unusable_operation(self._history.recorded())
+            self._operations_check_at = math.inf
+            self._unusable = find_unusable_operation(self._history.recorded())
             if self._unusable is not None and not self._spec.cluster_kind.has_virtual_time:
                 NOTICES.warning("%s", self._unusable.symptom)
         if self._progress is not None:
@@ -583,7 +585,8 @@ def show_phase(progress: ProgressDisplay | None, phase: str) -> None:
 def watch_machine(history: History) -> Task[None]:
     """Sleep in short steps until the task is stopped, and record in the history each time that it woke up late."""
     spans: list[Span] = []
-    is_stopped, now = False, history.now()
+    is_stopped = False
+    now = history.now()
     while not is_stopped:
         due = now + _STEP_NS
         is_stopped = yield Wait(_STEP_NS / 1e9)

@@ -95,7 +95,8 @@ class ScriptSteps:
     def _assertions(self, spec: RunSpec) -> dict[str, Assertion]:
         system: System | None = getattr(self._cluster, "system", None)
         names = spec.checks.assertions or ()
-        replicas, services = self._cluster.replicas, services_of(self._cluster)
+        replicas = self._cluster.replicas
+        services = services_of(self._cluster)
         return {
             name: assertion.model_copy(update={"service": place})
             for name, assertion in (system.assertions.items() if system else ())
@@ -116,7 +117,8 @@ class ScriptSteps:
         assert self._scripts is not None
         handled = 0
         while not (yield Wait(_POLL_SECONDS)):
-            is_last, healed = self._is_healed, self._nemesis.finished_injections()
+            is_last = self._is_healed
+            healed = self._nemesis.finished_injections()
             if healed is not None and healed > handled:
                 handled = healed
                 yield from self._follow(self._scripts.repeat("recover"))

@@ -173,7 +173,8 @@ class _WatchingStream(TriggeredStream):
         self._examined = 0
 
     def run(self, nemesis: Nemesis) -> Task[None]:
-        began, problem = self._now(), None
+        began = self._now()
+        problem = None
         delay_seconds = self._stream.first_seconds
         try:
             while not (yield Wait(delay_seconds)):

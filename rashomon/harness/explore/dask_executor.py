@@ -122,7 +122,8 @@ class DaskExecutor(RemoteExecutor):
         self._token = uuid.uuid4().hex
         self._calls: queue.SimpleQueue[tuple[Call, Future[Any]] | None] = queue.SimpleQueue()
         self._seconds_per_call = BATCH_SECONDS
-        self._jobs, self._jobs_known_until = 1, 0.0
+        self._jobs = 1
+        self._jobs_known_until = 0.0
         self._addresses: set[str] = set()
         self._reports_by_call: dict[str, queue.SimpleQueue[bytes]] = {}
         self._client.subscribe_topic(self._token, self._receive_report)
@@ -137,7 +138,8 @@ class DaskExecutor(RemoteExecutor):
     def _update_workers(self) -> None:
         if time.monotonic() > self._jobs_known_until:  # the value is cached, because querying the scheduler is slow
             threads: dict[str, int] = self._query_cluster(self._client.nthreads, {})
-            self._jobs, self._addresses = max(1, sum(threads.values())), set(threads)
+            self._jobs = max(1, sum(threads.values()))
+            self._addresses = set(threads)
             self._jobs_known_until = time.monotonic() + 1
 
     @property
@@ -147,7 +149,8 @@ class DaskExecutor(RemoteExecutor):
     def check_programs(self, specs: Iterable[RunSpec]) -> None:
         """See `RemoteExecutor.check_programs`. Programs are not sent along, because they may need any other files."""
         for command in map(list, {tuple(files) for spec in specs if (files := _needed_files(spec))}):
-            expected, query = hash_command(command), partial(self._client.run, hash_command, command, on_error="return")
+            expected = hash_command(command)
+            query = partial(self._client.run, hash_command, command, on_error="return")
             for worker, digest in self._query_cluster(query, dict[str, object]()).items():
                 if digest != expected:
                     raise BadInput(

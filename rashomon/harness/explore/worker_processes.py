@@ -62,7 +62,8 @@ class WorkerProcesses:
         """End all processes. Those that are still in a call are killed."""
         with self._lock:
             started, idle = self._started, self._idle
-            self._started, self._idle = [], []
+            self._started = []
+            self._idle = []
         for worker in idle:
             worker.send("exit")
         for worker in started:

@@ -57,7 +57,8 @@ def follow_messages(steps: Iterable[Mapping[str, Any]]) -> Iterator[tuple[Mappin
             if sent.delivery.peer in down:
                 sent.delivery = sent.delivery._replace(fate="receiver down")
             elif kind == "lost":
-                sent.delivery, sent.lost_ns = sent.delivery._replace(fate="lost"), step["time"]
+                sent.delivery = sent.delivery._replace(fate="lost")
+                sent.lost_ns = step["time"]
             else:
                 fate = "duplicated" if step["key"] in duplicated else sent.delivery.fate
                 sent.delivery = sent.delivery._replace(fate=fate, arrival_ns=step["time"])

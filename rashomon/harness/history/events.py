@@ -119,7 +119,8 @@ class HistoryWriter:
         with self._lock:
             if self._file is None:
                 return event
-            index, now = self._count, self.now()
+            index = self._count
+            now = self.now()
             try:
                 self._write(self._file, b'{"index":%d,"time":%d,%b\n' % (index, now, body))
             except OSError as error:

@@ -253,7 +253,8 @@ def find_injections(history: Iterable[Event]) -> list[RecordedInjection]:
         if event.get("process") != NEMESIS or not isinstance(number, int) or not _is_time(time):
             continue
         injection = by_number.setdefault(number, RecordedInjection(number, str(event.get("fault", "?")), begun_at=time))
-        f, is_begin = event.get("f"), event.get("type") == "invoke"
+        f = event.get("f")
+        is_begin = event.get("type") == "invoke"
         if f == "inject" and not is_begin:
             _complete_injection(injection, event, time)
         elif f == "heal" and is_begin:
@@ -394,7 +395,8 @@ def _evidence(event: Event) -> tuple[Proof, str, list[dict[str, Any]]]:
         return "failed", str(event.get("error") or ""), []
     evidence = event.get("evidence")
     fields = evidence if isinstance(evidence, dict) else {}
-    measurements, effective = fields.get("measurements"), fields.get("effective")
+    measurements = fields.get("measurements")
+    effective = fields.get("effective")
     rows = [row for row in measurements if isinstance(row, dict)] if isinstance(measurements, list) else []
     proof: Proof = "unverified" if effective is None else "verified" if effective else "ineffective"
     return proof, str(fields.get("detail") or ""), rows

@@ -104,7 +104,8 @@ class OperationError(NamedTuple):
         """Parse a stored error. Accepts any string."""
         while_connecting = False
         while prefix := _CONNECT_PREFIX.match(text):
-            text, while_connecting = text[prefix.end() :], True
+            text = text[prefix.end() :]
+            while_connecting = True
         match = _ERROR.fullmatch(text)
         if match is None:
             return cls(text, while_connecting=while_connecting)

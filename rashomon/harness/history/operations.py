@@ -143,7 +143,8 @@ class PairedOperations:
 
     def counts(self) -> dict[str, int]:
         """Return the number of operations, in total and by outcome, under their names in a checker's statistics."""
-        types, failed = Counter(map(attrgetter("type"), self.operations)), len(self.failed)
+        types = Counter(map(attrgetter("type"), self.operations))
+        failed = len(self.failed)
         return {
             "operations": len(self.operations) + failed,
             "ok": types["ok"],
@@ -218,7 +219,8 @@ def pair_events(  # noqa: C901 (a hot loop, which avoids function calls for each
                 if (value := event.get("value")) is not completed.value and fills_in(
                     completed.f, completed.value, value
                 ):
-                    completed.value, has_late_values = value, True
+                    completed.value = value
+                    has_late_values = True
             if finished is not None:
                 finished(completed, event.get("index", position))
         else:
@@ -227,8 +229,10 @@ def pair_events(  # noqa: C901 (a hot loop, which avoids function calls for each
         for operation in pending_operations.values():
             finished(operation, operation.index)
     record = without_failed(operations)
-    record.has_invocations, record.is_from_run = not first_uninvoked, are_final
-    record.is_from_programs, record.has_late_values = counts_messages, has_late_values
+    record.has_invocations = not first_uninvoked
+    record.is_from_run = are_final
+    record.is_from_programs = counts_messages
+    record.has_late_values = has_late_values
     record.has_processes = not has_anonymous
     return record
 
@@ -301,7 +305,8 @@ def pair_events_in_parts(
     part = size = 0
     for name, count in counts.items():
         if size and size + count > max_operations:
-            part, size = part + 1, 0
+            part = part + 1
+            size = 0
         part_by_partition[name] = part
         size += count
     for number in range(part + 1):
@@ -321,7 +326,9 @@ def _start_operation(event: Event, position: int, time: int) -> HistoryOperation
     key = event.get("key", "")
     if type(key) is not str:
         key = json.dumps(key, sort_keys=True)
-    value, replica, index = event.get("value"), event.get("replica"), event.get("index", position)
+    value = event.get("value")
+    replica = event.get("replica")
+    index = event.get("index", position)
     # There may be a million operations, but there are few different functions, keys and replicas.
     if type(f) is str:
         f = sys.intern(f)

@@ -27,7 +27,8 @@ class Responses:
         if step["what"] != "reply" or delivery.get("replica") != CLIENT:
             return
         fields = {} if delivery["peer"] == step["replica"] else {"responder": delivery["peer"]}
-        code, outcome = error_code(delivery["message"]), step["outcome"]
+        code = error_code(delivery["message"])
+        outcome = step["outcome"]
         if code is not None and outcome.get("type") == "ok" and outcome.get("result") in (None, False):
             fields["error_code"] = code
         if fields:

@@ -74,7 +74,8 @@ class InvariantChecker:
         """
         self.remark = ""
         """A short caveat that is appended to the summary, such as a check that could not be made."""
-        self._is_query, self._weakly_durable = is_query, frozenset(weakly_durable)
+        self._is_query = is_query
+        self._weakly_durable = frozenset(weakly_durable)
         self._silence = silence
         self._kills: dict[str, int] = defaultdict(int)
         self._agreed: dict[tuple[str, Hashable], tuple[Any, str]] = {}

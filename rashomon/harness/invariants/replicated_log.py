@@ -92,7 +92,8 @@ class LogInvariants(Invariants):
         """Check a snapshot that ends at a committed log index. It is skipped if a later snapshot has already been checked."""
         if index < self._snapshot_index:
             return
-        self._snapshot_index, later = index, self._since_snapshot
+        self._snapshot_index = index
+        later = self._since_snapshot
         while later and later[0][0] <= index:
             _, client, sequence, operation, result = later.popleft()
             self._snapshot_state.apply(operation)
@@ -173,7 +174,8 @@ class LogInvariants(Invariants):
             return
         index, result = known
         if index > self.acknowledged:
-            self.acknowledged, self._acknowledged_by = index, replica
+            self.acknowledged = index
+            self._acknowledged_by = replica
         if result != outcome.result and copy(result) != outcome.result:
             self.violated(CORRECT_REPLIES, describe_wrong_reply(replica, request, outcome, True, result), replica)
 

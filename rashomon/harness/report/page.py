@@ -122,7 +122,9 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         result = replace(result, operations=OperationCounts(counts["ok"], counts["fail"], counts["info"]))
     notes = read_notes(run.events)
     shown = read_shown_findings(run, operations)
-    findings, intervals, faults = shown.findings, shown.timeline.roles, shown.faults
+    findings = shown.findings
+    intervals = shown.timeline.roles
+    faults = shown.faults
     question = client_advice(stored, shown.followers_that_acknowledged())
     story = read_story(run)
     heading = headline(result, shown, story.point if story else None)

@@ -138,9 +138,11 @@ def _columns(operations: Sequence[DisplayedOperation], texts: dict[str, _StringT
         columns["outcome"].append(OUTCOMES.index(operation.outcome))
         columns["index"].append((operation.index or 0) - index)
         for name in _TEXT_COLUMNS:
-            table, text = texts["value" if name == "result" else name], getattr(operation, name)
+            table = texts["value" if name == "result" else name]
+            text = getattr(operation, name)
             columns[name].append(-1 if text is None else table.setdefault(text, len(table)))
-        call, index = called, operation.index or 0
+        call = called
+        index = operation.index or 0
     return columns
 
 

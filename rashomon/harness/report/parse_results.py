@@ -144,7 +144,10 @@ def _parse_record(record_type: type, stored: Any) -> Any:
         if text.startswith(f"{record.text}: "):
             record.message = text.removeprefix(f"{record.text}: ")
         elif text != record.text:  # the fields contradict each other: keep the one that reports show
-            record.error, record.place, record.while_connecting, record.message = text, "", False, ""
+            record.error = text
+            record.place = ""
+            record.while_connecting = False
+            record.message = ""
     return record
 
 

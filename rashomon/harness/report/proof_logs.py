@@ -64,7 +64,9 @@ def _fold_other_traces(log: Iterable[LogLine]) -> Iterator[LogLine]:
             calls.append(line)
         else:
             yield from [_with_place(message, places), *calls] if message else ()
-            message, places, calls = line, [], []
+            message = line
+            places = []
+            calls = []
     yield from [_with_place(message, places), *calls] if message else ()
 
 

@@ -38,7 +38,8 @@ class ListedRun:
 def read_listed_run(directory: Path) -> ListedRun:
     """Read the result of a stored run, even if the run is incomplete."""
     problems: list[str] = []
-    result, spec = read_results(directory, problems), {}
+    result = read_results(directory, problems)
+    spec = {}
     missed_violation = result.expect == "violation" and not result.as_expected
     # Parsing YAML takes most of the time, and complete results repeat nearly all settings that a list needs.
     if missed_violation or not (result.campaign and result.case and result.system.name):
@@ -155,7 +156,8 @@ def warning_sentences(warnings: Iterable[LogWarning]) -> list[str]:
     """Format each warning as a sentence: `n1, n2 logged 14 times, first at 3.2 s, after kill n3: peer is unreachable`."""
     sentences = []
     for kind in warnings:
-        count, faults = kind.count, as_sentences(kind.faults)
+        count = kind.count
+        faults = as_sentences(kind.faults)
         times = "once" if count == 1 else f"{count:,} times"
         if kind.may_be_more:
             times += " or more"

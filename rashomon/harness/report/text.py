@@ -99,5 +99,6 @@ def format_options(options: Mapping[str, Any], bugs: Iterable[str] = ()) -> str:
 
 def name_with_options(name: str, options: Mapping[str, Any] | None = None, bugs: Iterable[str] = ()) -> str:
     """Format the name of a system or workload with its options, such as `primary-backup(replication=async)`."""
-    shown, details = short_name(plain_text(name or "–")), format_options(options or {}, bugs)
+    shown = short_name(plain_text(name or "–"))
+    details = format_options(options or {}, bugs)
     return f"{shown}({details})" if details else shown

@@ -110,10 +110,12 @@ class _ClientProbe:
         """Send `times` operations, and estimate how many requests they caused at each replica. Empty if this is unknown."""
         if self._send(f, replica, key).type != "ok":  # warm up: the first operation may search for the leader
             return {}
-        before, began = self._cluster.max_requests(), time.monotonic()
+        before = self._cluster.max_requests()
+        began = time.monotonic()
         if before is None or any(self._send(f, replica, key).type != "ok" for _ in range(times)):
             return {}
-        during, seconds = self._cluster.max_requests() or before, time.monotonic() - began
+        during = self._cluster.max_requests() or before
+        seconds = time.monotonic() - began
         time.sleep(seconds)  # measure background traffic, such as heartbeats
         after = self._cluster.max_requests() or during
         return {name: during[name] - before[name] - 2 * (after[name] - during[name]) for name in before}

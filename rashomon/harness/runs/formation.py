@@ -65,7 +65,8 @@ class Formation:
 
         If the store has to stay empty, a successful read takes the place of the write.
         """
-        cluster, runtime = self._cluster, self._runtime
+        cluster = self._cluster
+        runtime = self._runtime
         began = runtime.now()
         if not (
             self._has_own_keys

@@ -63,7 +63,8 @@ def _log_info(logger: logging.Logger) -> Callable[[], None]:
 
 
 def _stop_propagation(logger: logging.Logger) -> Callable[[], None]:
-    propagates, handler = logger.propagate, logging.NullHandler()
+    propagates = logger.propagate
+    handler = logging.NullHandler()
     logger.propagate = False
     _add_handler(logger, handler)  # a logger without any handler prints its warnings
 

@@ -60,7 +60,8 @@ def keep_data_if_failed(record: RunRecord) -> None:
     """Remove the saved directories if the run is valid. Otherwise save the traffic too, and say where the files are."""
     if not _is_wanted.get():
         return
-    data, pcap = record.directory / _DATA, record.directory / _PCAP
+    data = record.directory / _DATA
+    pcap = record.directory / _PCAP
     if record.results().verdict == "valid":
         shutil.rmtree(data, ignore_errors=True)
         return

@@ -54,7 +54,8 @@ def product_versions(spec: RunSpec) -> dict[str, str]:
         return {}
     system_class = load_external_system(str(path))
     system = system_class(system_class.Options.model_validate(spec.system.options))
-    description, here = system.description, system.path.parent
+    description = system.description
+    here = system.path.parent
     variables = {**system.option_variables, "HERE": str(here), "PYTHON": description.python_in(here) or sys.executable}
     line = _version_line(description.version, here, variables) if description.version else ""
     programs = _images(system) if isinstance(system, ComposeSystem) else _programs(system)
@@ -118,7 +119,8 @@ def _images(system: ComposeSystem) -> list[str]:
 
 
 def _programs(system: ExternalSystem) -> list[Path]:
-    description, here = system.description, system.path.parent
+    description = system.description
+    here = system.path.parent
     scripts = [line.run for line in description.start if line.ports]
     for run in (description.run, *(kind.run for kind in description.kinds.values())):
         scripts += [run] if isinstance(run, str) else run.values()

@@ -116,7 +116,8 @@ class RealRun:
 
     def execute(self, workload: Workload, history: HistoryWriter) -> None:
         show_phase(self.progress, "setting up")
-        spec, protocol = self.spec, self.spec.system
+        spec = self.spec
+        protocol = self.spec.system
         system = make_system(protocol.name, protocol.options, spec.machine, protocol.bugs)
         self.record.product_versions = product_versions(spec)
         system.parts = spec.part_by_replica if spec.parts else {}
@@ -244,7 +245,8 @@ class RealRun:
             PointStream(stream, spec, cluster, history, phases.clients) for stream in spec.nemesis.point_streams
         ]
         setup = self.record.elapsed()
-        observers, callers_observer = runtime.tasks(), runtime.tasks()
+        observers = runtime.tasks()
+        callers_observer = runtime.tasks()
         try:
             if not self.interrupt.is_set():
                 with self._recording_traffic(cluster, workload, history):

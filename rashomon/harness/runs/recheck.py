@@ -66,7 +66,8 @@ def check_run(
         )
     _import_code(spec, history.parent, trust)
     try:
-        checkers, options = make_checkers(spec), check_options(spec, limits)
+        checkers = make_checkers(spec)
+        options = check_options(spec, limits)
     except UnknownName as error:
         raise BadInput(f"{history.parent / 'run.yaml'}: {error}") from error
     if predates_recovery_evidence:

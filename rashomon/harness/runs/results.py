@@ -268,7 +268,8 @@ class RunRecord:
         expectation = Expectation.from_spec(spec)
         anomalies = anomalies_of(self.checks, spec.expected_anomalies) if verdict == "violation" else []
         statistics = {check.checker: check.statistics for check in self.checks}
-        liveness, availability = statistics.get(Liveness.name, {}), statistics.get(Availability.name, self.availability)
+        liveness = statistics.get(Liveness.name, {})
+        availability = statistics.get(Availability.name, self.availability)
         doubts = [check.sentence for check in self.checks if check.unmet == RESPONSES_UNDERSTOOD]
         return RunResult(
             directory=self.directory,

@@ -172,7 +172,8 @@ class _Run:
         simulated: SimulatedSteps | None = None
         with self._keep_failure():
             workload = self._workload()
-            checkers, options = make_checkers(self.spec), check_options(self.spec)
+            checkers = make_checkers(self.spec)
+            options = check_options(self.spec)
             if steps := simulated_steps(self.spec.cluster_kind):
                 simulated = steps(self.record, self.progress, self.interrupt, self.simulate)
                 simulated.execute()
@@ -259,7 +260,8 @@ class _Run:
     def _report(self) -> None:
         """Save the results, then write the report from what was saved."""
         show_phase(self.progress, "reporting")
-        record, began = self.record, time.monotonic()
+        record = self.record
+        began = time.monotonic()
         record.interrupted = self.interrupt.is_set()
         self._save_results()
         if self.results.findings:
@@ -278,7 +280,8 @@ class _Run:
         self._save_results()
 
     def _explain_findings(self) -> None:
-        record, spec = self.record, self.spec
+        record = self.record
+        spec = self.spec
         try:
             history = record.saved_history()
             statuses = saved_statuses(self.directory)
@@ -304,7 +307,8 @@ class _Run:
 
     def _with_traffic(self, history: Sequence[Event], checks: Sequence[CheckResult]) -> list[CheckResult]:
         """Return the checks with what the recorded traffic shows about their findings."""
-        record, spec = self.record, self.spec
+        record = self.record
+        spec = self.spec
         if not (record.recording or record.why_not_recorded):
             return list(checks)
         statuses = saved_statuses(self.directory)
@@ -316,7 +320,8 @@ class _Run:
         return explain_with_recording(checks, history, cluster)
 
     def _save_results(self) -> None:
-        seconds, total = self.record.seconds, self.record.elapsed()
+        seconds = self.record.seconds
+        total = self.record.elapsed()
         seconds["total"] = total
         if self.record.last_operation is not None:
             seconds["after_last_operation"] = round(total - self.record.last_operation, 3)

@@ -289,7 +289,8 @@ def needed_kinds(scene: Scene) -> list[str]:
 
 
 def build_proof(played: PlayedScene, venue: Venue, model: str, recurrences: int, repeats: int) -> SceneProof:
-    scene, observation = played.scene, played.observation
+    scene = played.scene
+    observation = played.observation
     table = SceneTable(venue.table.scheme, _TABLE, ("id", "val"))
     order = list(dict.fromkeys(action.session for action in scene.actions))
     names = {session: f"T{column}" for column, session in enumerate(order, 1)}

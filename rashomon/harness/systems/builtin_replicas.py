@@ -83,7 +83,8 @@ class BuiltinReplicas(System):
         if not (isinstance(self.protocol, type) and issubclass(self.protocol, Protocol)):
             raise UnknownName(f"{protocol!r} is neither a Protocol nor a System")
         self.Options = self.protocol.Options
-        self.roles, self.leader_role = self.protocol.roles, self.protocol.leader_role
+        self.roles = self.protocol.roles
+        self.leader_role = self.protocol.leader_role
         self.changes_members = self.can_restore_members = self.protocol.changes_members
         self.known_parts = self.protocol.known_parts
         self.recognizes_repetitions = self.protocol.recognizes_repetitions
@@ -183,7 +184,8 @@ class BuiltinReplicas(System):
         """Take over replicas that are already running, and keep their data. `provision` is a replica's saved
         configuration (`rashomon.node.replica.Provision`).
         """
-        self.parts, self.records_actions = provision["parts"], provision["acts"]
+        self.parts = provision["parts"]
+        self.records_actions = provision["acts"]
         self._prepare_provisioning(places, provision["run"], provision["seed"])
         self._run = provision["run"]
 
@@ -444,7 +446,9 @@ class OnceAdapter(BaseAdapter):
         else:
             self._idle.append(connection)
         response = requests.Response()
-        response.status_code, response.url, response.request = http_response.status, request.url, request
+        response.status_code = http_response.status
+        response.url = request.url
+        response.request = request
         response._content = content
         return response
 

@@ -187,7 +187,8 @@ class DatabaseSystem(ExternalSystem):
             _log.info("created the table %s in %s", self._table, self.url)
             return
         except DatabaseFailure as failure:
-            reason, is_rejection = str(failure), failure.is_rejection
+            reason = str(failure)
+            is_rejection = failure.is_rejection
         problem = f"cannot create a table in {self.url}: {reason}"
         if is_rejection:
             raise BadInput(f"{problem}; Rashomon needs the right to create, use and drop a table there")

@@ -387,7 +387,8 @@ class ExternalSystem(System):
                 reason = str(error) or "the client class cannot be started"
                 raise ClusterError(reason + hint) from error
 
-        self.socket_path, self.status_socket_path = start(CLIENT), start(HARNESS)
+        self.socket_path = start(CLIENT)
+        self.status_socket_path = start(HARNESS)
 
     def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:
         self.run_name = run

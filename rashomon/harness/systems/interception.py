@@ -70,7 +70,8 @@ def watched_for_points(spec: RunSpec, services: ServiceMap) -> Sequence[str]:
 
 def interception_for(fault: str, options: OptionsByName) -> Interception:
     """Return the interception that a fault needs in its targets."""
-    traits, need = fault_traits(fault), Interception(0)
+    traits = fault_traits(fault)
+    need = Interception(0)
     for flag, is_needed in (
         (Interception.CLOCKS, traits.skews_clocks),
         (Interception.DISK_CALLS, traits.intercepts_disk_calls),

@@ -40,7 +40,8 @@ def request_until_confirmed(
 
     If a response names the leader, the next request goes to that leader.
     """
-    index, delay_seconds = 0, 0.0
+    index = 0
+    delay_seconds = 0.0
     while True:
         outcome = yield SendChangeRequest(replicas[index], delay_seconds)
         if outcome.type == "ok":

@@ -241,7 +241,8 @@ class ChangesMembers(ClientTableProtocol):
         return {"type": "disk", "number": self.disk}
 
     def _use_disk(self, number: int) -> None:
-        self.disk, self.members = number, MembersInLog(())
+        self.disk = number
+        self.members = MembersInLog(())
         self._count_members()
 
     # ---- starting a membership change

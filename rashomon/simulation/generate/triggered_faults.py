@@ -109,7 +109,8 @@ def aims_at_rare_events(streams: Sequence[FaultStream]) -> bool:
 def possible_triggers(protocol: str) -> list[str]:
     """Return the events that a protocol declares, such as `send vote`, or `append term` for a journal record."""
     traits = protocol_traits(protocol)
-    messages, records = traits.trigger_messages or ("",), traits.trigger_records or ("",)
+    messages = traits.trigger_messages or ("",)
+    records = traits.trigger_records or ("",)
     return message_events(messages) + [f"append {kind}".rstrip() for kind in records]
 
 

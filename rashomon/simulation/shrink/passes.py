@@ -121,7 +121,8 @@ class Shrinker(ABC):
         finding = self._reproduce(candidate, self._stop_at_violation)
         self._progress(self.size, self._budget.attempts)
         if finding is not None:
-            self.smallest, self._latest_finding = candidate, finding
+            self.smallest = candidate
+            self._latest_finding = finding
         return finding is not None
 
     def _reproduce(self, spec: RunSpec, stop_at_violation: bool) -> RunFinding | None:

@@ -29,9 +29,13 @@ class IsolatedIo:
     records_states = False
 
     def __init__(self, original: Any, now: float, timers: Mapping[str, float]) -> None:
-        self.id, self.peers, self.random = original.id, original.peers, random.Random(0)
-        self.replicas, self.majority = original.replicas, original.majority
-        self.parts, self.first_members = original.parts, original.first_members
+        self.id = original.id
+        self.peers = original.peers
+        self.random = random.Random(0)
+        self.replicas = original.replicas
+        self.majority = original.majority
+        self.parts = original.parts
+        self.first_members = original.first_members
         self.time = now
         self.timers = dict(timers)
         self.outcomes: list[Outcome] = []

@@ -555,7 +555,8 @@ class SimulatedReplica:
     def _check_compaction(self) -> None:
         """Check that a replica that recovers from the compacted journal would have the same state as this replica."""
         assert self.protocol is not None
-        monitor, time_ns = self.world.monitor, self.world.time_ns
+        monitor = self.world.monitor
+        time_ns = self.world.time_ns
         try:
             reader = self.world.make_protocol(SilentIo(self), is_monitored=False)
             reader.recover(self.disk.records())
@@ -580,7 +581,8 @@ class SimulatedReplica:
             if self.role is None and (warning := status_warning(self.world.protocol, status)):
                 self.log_lines.append((self.world.loop.now, f"warning: {warning}"))
             if (role := (status["role"], status["leader"], status["term"])) != self.role:
-                self.role, self.role_since_ns = role, self.world.loop.now
+                self.role = role
+                self.role_since_ns = self.world.loop.now
         if self._traces_roles and (name := self.status()["role"]) != self._traced_role:
             self._traced_role = name
             self.add_step("role", role=name)

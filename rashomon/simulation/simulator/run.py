@@ -260,7 +260,8 @@ class _ProtocolSimulation(Simulation):
 
     def _test_last_requests(self) -> None:
         """Check that a lone client gets responses. Skipped if the run has already shown that the cluster is stalled."""
-        settings, clients = self.spec.simulation, self.spec.clients
+        settings = self.spec.simulation
+        clients = self.spec.clients
         has_recovered = self.phases.seconds["recovery"] is not None or self.spec.scenario is not None
         if not (settings.last_requests and settings.liveness_seconds and has_recovered) or self.stalled is not None:
             return

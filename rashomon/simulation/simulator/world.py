@@ -264,7 +264,8 @@ class World(BaseWorld):
     # ---- for clients
 
     def watch_for_late_successes(self) -> None:
-        self.late_success_ns, self._unwatched_requests = None, self._requests
+        self.late_success_ns = None
+        self._unwatched_requests = self._requests
 
     def new_token(self) -> int:
         """Return a unique token for the next request. Tokens count up from 1."""

@@ -48,7 +48,8 @@ class ThreadDispatcher:
         monotonic_ns = program.clock.catch_up(loop_ns)
         if monotonic_ns >= self._slice_end_ns:
             self._slice_end_ns = monotonic_ns + _SLICE_NS
-            self._stops_left, self._preemption_ns = _STOPS_PER_SLICE, _FIRST_PREEMPTION_NS
+            self._stops_left = _STOPS_PER_SLICE
+            self._preemption_ns = _FIRST_PREEMPTION_NS
         while program.exit_code is None:
             if pipes.pending_input:
                 pipes.flush_input()

@@ -156,7 +156,8 @@ class KafkaWorkload(EventualWorkload):
         Rows of sends go to the active logs in the order 0, 1, 0, 2, 0, 1, 0, 3 and so on, like the marks of a ruler.
         """
         row, place = divmod(send, _SENDS_IN_A_ROW)
-        last_slot, mark = self.options.keys - 1, row + 1
+        last_slot = self.options.keys - 1
+        mark = row + 1
         slot = min((mark & -mark).bit_length() - 1, last_slot)
         earlier_rows = (mark >> slot) - 1 if slot == last_slot else mark >> (slot + 1)
         generation = (earlier_rows * _SENDS_IN_A_ROW + place) // self.options.writes_per_key

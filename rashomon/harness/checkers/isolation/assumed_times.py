@@ -49,7 +49,8 @@ def are_plausible(times: Times, registers: Registers) -> bool:
 
     This is usually false if the rows of a history are not in chronological order.
     """
-    transaction, has_source = registers.history.step_transaction, registers.source != NOWHERE
+    transaction = registers.history.step_transaction
+    has_source = registers.source != NOWHERE
     readers, writers = transaction[registers.reads[has_source]], transaction[registers.source[has_source]]
     return int((times.returned[readers] < times.called[writers]).sum()) <= _MAX_EARLY_READS * len(readers)
 

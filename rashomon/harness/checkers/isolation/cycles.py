@@ -53,7 +53,8 @@ def shortest_cycle(
     for edge_index, (source, target) in enumerate(zip(unfolded.source.tolist(), unfolded.target.tolist(), strict=True)):
         after[source].append((target, edge_index))
     best: list[int] = []
-    best_length, visits = np.inf, 0
+    best_length = np.inf
+    visits = 0
     try:
         for start in _starts(unfolded, transactions, called, states, not shape.last_state, through):
             path, followed = find_path(

@@ -47,7 +47,9 @@ class Dependencies:
 
     def __init__(self, lists: Lists, registers: Registers, budget: Budget) -> None:
         self._history = lists.history
-        self._lists, self._registers, self._budget = lists, registers, budget
+        self._lists = lists
+        self._registers = registers
+        self._budget = budget
         self._graph_by_level: dict[int, Graph] = {}
         self._visibility_by_order: dict[int, Visibility] = {}
 
@@ -102,13 +104,15 @@ class Dependencies:
         """
         happened: Flags = self._history.outcome == OK
         if level:
-            writers, sources = self._lists.writer, self._registers.source
+            writers = self._lists.writer
+            sources = self._registers.source
             seen = np.append(writers[writers != NOWHERE], self._history.step_transaction[sources[sources != NOWHERE]])
             happened[seen[self._history.outcome[seen] == INFO]] = True
         return happened
 
     def _build(self, level: int, has_sessions: bool, times: Times | None, extra: list[Edges]) -> Graph:
-        history, happened = self._history, self._happened(level)
+        history = self._history
+        happened = self._happened(level)
         nodes = self.versions.nodes if level == FIRST_WITH_CHOICES else len(history)
         self._budget.reserve((len(history.step_kind) + len(history)) * _BYTES_PER_STEP)
         edges, nodes = list_edges(self._lists, happened, nodes)

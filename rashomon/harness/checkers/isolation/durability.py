@@ -89,7 +89,8 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
                 writers.setdefault(key, {})[canonical(value)] = transaction
     states = {key: _FinalState(list(reads.values()), writers.get(key, {})) for key, reads in latest_reads.items()}
 
-    missing, client_bugs = [], client_bugs_by_key(history, begin)
+    missing = []
+    client_bugs = client_bugs_by_key(history, begin)
     for transaction in transactions:
         if transaction.ended is None or transaction.ended > begin:
             continue
@@ -120,7 +121,8 @@ def find_first_miss(history: Sequence[Event], write: MissingWrite) -> FinalRead 
 
     The first read may only be stale. The second has a later append, so the loss precedes the kill.
     """
-    first, later_elements = None, set()
+    first = None
+    later_elements = set()
     earlier_events = history[: final_reads_begin(history)]
     for transaction in pair_events(earlier_events, lambda other: precedes(write.transaction, other)).operations:
         for f, key, value in transaction.result if transaction.type == "ok" and transaction.f == TRANSACTION else ():

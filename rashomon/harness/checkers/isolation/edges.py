@@ -134,7 +134,8 @@ def list_edges(lists: Lists, happened: Flags, nodes: int) -> tuple[Edges, int]:
 
     `nodes` is the current number of nodes. New helper nodes are numbered from there.
     """
-    history, key_of_step = lists.history, lists.history.step_key
+    history = lists.history
+    key_of_step = lists.history.step_key
     known = np.flatnonzero((lists.writer != NOWHERE) & happened[lists.writer])
     """The indexes of the list elements whose writer is known and committed, in list order."""
     writer, key, step = lists.writer[known], lists.key[known], lists.step[known]

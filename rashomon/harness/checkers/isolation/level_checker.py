@@ -80,7 +80,8 @@ class LevelChecker:
         self._uses_heuristics = uses_heuristics
         budget.reserve((len(history.step_kind) + len(history.element_value)) * _BYTES_PER_STEP)
         writers = Writers(history)
-        self.lists, self._registers = Lists(history, writers), Registers(history, writers)
+        self.lists = Lists(history, writers)
+        self._registers = Registers(history, writers)
         self.contradictions = [*find_in_lists(self.lists, writers), *self._registers.contradictions()]
         self.lists.forget_contradictory_keys()
         self._unchecked_lists = len(self.lists.other_reads) - len(history.other_lists)
@@ -149,7 +150,8 @@ class LevelChecker:
                 return conflicts
             conflict = self._dependencies.visibility(model).find_conflict(model.level == CAUSAL)
             return [] if conflict is None else [conflict]
-        graph, shape = self._dependencies.known(model), LEVELS[model.level].cycles
+        graph = self._dependencies.known(model)
+        shape = LEVELS[model.level].cycles
         if graph.has_cycle(shape):
             return [partial(graph.prove_cycle, shape)]
         if self._unchecked_lists:

@@ -44,7 +44,8 @@ class Lists:
 
     def reads_of(self, element: int) -> Numbers:
         """Return the steps that read a list which contains the element."""
-        history, key = self.history, self.key[element]
+        history = self.history
+        key = self.key[element]
         return np.flatnonzero(
             self.is_read & (history.step_key == key) & (history.step_value > element - self.first[key])
         )

@@ -74,7 +74,8 @@ class _EarliestReads:
 
     def __init__(self, history: TransactionHistory, orders: Sequence[_Order], reads: Numbers, source: Numbers) -> None:
         """`source` is indexed by step, and gives the write that each of the `reads` observed."""
-        transaction_by_step, steps = history.step_transaction, np.arange(len(history.step_kind))
+        transaction_by_step = history.step_transaction
+        steps = np.arange(len(history.step_kind))
         self._orders = [_Order(*(column[transaction_by_step] for column in order)) for order in orders]
         """The partial orders, converted from transactions to their steps."""
         self._orders.append(_Order(transaction_by_step, steps, steps))
@@ -139,7 +140,8 @@ class LostWrites:
 
     def _skipped_in(self, order: _Order) -> LostWrite | None:
         self._budget.check()
-        history, lists = self._history, self._lists
+        history = self._history
+        lists = self._lists
         elements = np.flatnonzero((lists.writer != NOWHERE) & (history.outcome[lists.writer] != FAIL))
         appends = np.flatnonzero((history.step_kind == APPEND) & self._is_acknowledged)
         reads = np.flatnonzero(lists.is_read)
@@ -179,7 +181,8 @@ class LostWrites:
         return LostWrite("skipped append", int(appends[first]), int(read), int(lists.step[later]))
 
     def _missing_own_append(self) -> LostWrite | None:
-        history, lists = self._history, self._lists
+        history = self._history
+        lists = self._lists
         # If a key's lists contradict each other, which is already a violation, their lengths do not identify their
         # contents.
         is_contradicted = np.isin(history.step_key, lists.contradictory_keys)

@@ -97,7 +97,8 @@ class Isolation(Checker):
     traits = CheckerTraits(shown_by_final_reads=("lost write",), needs_one_of=(TRANSACTION,))
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
-        level, durability = self.options.level, getattr(self.options, "durability", True)
+        level = self.options.level
+        durability = getattr(self.options, "durability", True)
         sql: SqlRequirement | None = getattr(self.options, "sql", None)
 
         def check_events(events: Sequence[Event], model: str) -> CheckResult:
@@ -232,7 +233,8 @@ def _finding(write: MissingWrite, history: Sequence[Event]) -> Finding:
     sentence = "\n".join(lines)
     omission = replace(Omission.of(write.transaction, (first_miss or reads[-1]).transaction), value=write.value)
     if first_miss:
-        transactions, omission = transactions[:2], replace(omission, final_read=reads[-1].transaction.index)
+        transactions = transactions[:2]
+        omission = replace(omission, final_read=reads[-1].transaction.index)
     shown = [
         {**transaction.as_json(), "name": names[transaction], "before": [], "place": round_times(location(transaction))}
         for transaction in in_call_order(transactions)

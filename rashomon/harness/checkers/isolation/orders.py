@@ -135,7 +135,8 @@ def _plain_cycles(edges: Edges, nodes: int, budget: Budget) -> list[list[int]]:
     """Return a set of shortest cycles that together cover every node that lies on a cycle."""
     cycles = []
     for batch, _ in split_components(edges, nodes, _BATCH_NODES):
-        paths, passed = _PathFinder(batch, budget), set[int]()
+        paths = _PathFinder(batch, budget)
+        passed = set[int]()
         source_of = dict(zip(batch.step.tolist(), batch.source.tolist(), strict=True))
         for node in paths.after:
             if node not in passed:
@@ -187,14 +188,16 @@ class _PathFinder:
 
     def shortest(self, first: int, last: int) -> list[int]:
         """Return the edge indexes of a shortest path between two nodes. Such a path must exist."""
-        reached, seen = [1 << first], 0
+        reached = [1 << first]
+        seen = 0
         while not reached[-1] & self._before[last]:
             frontier = 0
             for node in _bits(reached[-1]):
                 frontier |= self.after.get(node, 0)
             reached.append(frontier & ~seen)
             seen |= frontier
-        path, node = [], last
+        path = []
+        node = last
         for nodes in reversed(reached):
             before = next(_bits(nodes & self._before[node]))
             path.append(self._number[before * self._nodes + node])

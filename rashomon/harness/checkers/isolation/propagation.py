@@ -103,7 +103,8 @@ class TransitiveClosure:
     def __init__(self, nodes: int, states: int, last_state: int, budget: Budget) -> None:
         budget.reserve(_closure_bytes(nodes))
         self._budget = budget
-        self._states, self._last_state = states, last_state
+        self._states = states
+        self._last_state = last_state
         self._after: list[set[int]] = [set() for _ in range(nodes)]
         self._reached: NDArray[np.uint8] | None = None
         """A bit matrix with one row per node, which marks all nodes that are reachable from it, including the node itself."""

@@ -72,7 +72,9 @@ class Registers:
 
     def contradictions(self) -> Iterator[ContradictingSteps]:
         """Yield the first occurrence of each register anomaly that is not a dependency cycle, such as an aborted read."""
-        history, reads, source = self.history, self.reads, self.source
+        history = self.history
+        reads = self.reads
+        source = self.source
         has_source = source != NOWHERE
         reader = history.step_transaction[reads]
         writer = np.where(has_source, history.step_transaction[source], NOWHERE)
@@ -126,7 +128,8 @@ class Registers:
 
     def read_edges(self, happened: Flags) -> Edges:
         """Return the wr edges whose source is a committed transaction."""
-        history, has_source = self.history, self.source != NOWHERE
+        history = self.history
+        has_source = self.source != NOWHERE
         reads, source = self.reads[has_source], self.source[has_source]
         edges = make_edges(history.step_transaction[source], history.step_transaction[reads], WR, source)
         return edges.where(happened[edges.source] & (edges.source != edges.target))

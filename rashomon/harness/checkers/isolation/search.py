@@ -97,7 +97,9 @@ def _search(graph: Graph, shape: Shape) -> list[Conflict]:
     if not graph.edges.choice.any():
         return []
     graph = replace(graph, edges=_renumber_choices(graph.edges)[0])
-    edges, nodes, exclusions = graph.edges, len(graph.nodes), np.zeros((0, 2), np.int64)
+    edges = graph.edges
+    nodes = len(graph.nodes)
+    exclusions = np.zeros((0, 2), np.int64)
     if nodes <= _MAX_NODES_TO_SETTLE and graph.budget.has_room(propagation_bytes(edges, nodes, shape)):
         made, may_fit, exclusions = propagate(edges, nodes, shape, graph.budget)
         if not may_fit:

@@ -144,7 +144,8 @@ class TransactionNames:
         if transaction in self.numbers:
             return f"T{self.numbers[transaction]}"
         self.numbers[transaction] = len(self.numbers) + 1
-        location, replica = self._history.location(transaction), self._history.replica(transaction)
+        location = self._history.location(transaction)
+        replica = self._history.replica(transaction)
         return f"T{self.numbers[transaction]} ({location}{f', on {replica}' if replica else ''})"
 
 

@@ -108,7 +108,9 @@ class Visibility:
     """Checks visibility among the transactions of a graph. Without its rw edges, the graph must be acyclic."""
 
     def __init__(self, graph: Graph, lists: Lists, reads: Reads, budget: Budget) -> None:
-        self._graph, self._lists, self._budget = graph, lists, budget
+        self._graph = graph
+        self._lists = lists
+        self._budget = budget
         self._edges = graph.edges.where((graph.edges.kind != RW) & (graph.edges.kind != ONWARD))
         members = graph.nodes[: graph.transactions]
         reads = reads.by_readers(members)
@@ -171,7 +173,8 @@ class Visibility:
         return IsolationProof(cycle=cycle, excluded_orders=excluded_orders).renumbered(self._graph.nodes)
 
     def _last_writes(self) -> _Writes:
-        history, members = self._graph.history, self._graph.nodes[: self._graph.transactions]
+        history = self._graph.history
+        members = self._graph.nodes[: self._graph.transactions]
         steps = np.flatnonzero(history.has_kind(APPEND, WRITE) & np.isin(history.step_transaction, members))
         self._budget.reserve(len(steps) * _BYTES_PER_ROW)
         elements = np.where(self._lists.element_of[steps] == NOWHERE, _UNREAD, self._lists.element_of[steps])
@@ -209,9 +212,11 @@ class _VisibilityGraph:
         """Nodes with an index of `transactions` or higher are helper nodes. If `is_causal` is true, visibility is
         transitive.
         """
-        nodes, budget = len(graph.nodes), graph.budget
+        nodes = len(graph.nodes)
+        budget = graph.budget
         self.transactions = graph.transactions
-        self._is_causal, self._budget = is_causal, budget
+        self._is_causal = is_causal
+        self._budget = budget
         edges = edges.where(edges.kind != WW)
         budget.reserve((len(edges.source) + nodes) * _BYTES_PER_ROW)
         self._before: list[list[CycleEdge]] = [[] for _ in range(nodes)]
@@ -255,7 +260,8 @@ class _VisibilityGraph:
                 if self._is_causal or edge.kind != WR:
                     seen |= past[edge.source]
             past[node] = seen
-        last_reader, seen = NOWHERE, 0
+        last_reader = NOWHERE
+        seen = 0
         for read in self._budget.checking(reads):
             reader, key, writer, _ = read
             if key not in writers_by_key:

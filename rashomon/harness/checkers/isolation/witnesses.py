@@ -35,13 +35,16 @@ class Witnesses:
 
     def __init__(self, lists: Lists, registers: Registers, writers: Writers) -> None:
         self._history = lists.history
-        self._lists, self._registers, self._writers = lists, registers, writers
+        self._lists = lists
+        self._registers = registers
+        self._writers = writers
 
     def of_contradiction(self, anomaly: ContradictingSteps) -> set[int]:
         """Return the transactions that a finding must show to prove an anomaly that is not a cycle, such as the values'
         writers.
         """
-        history, lists = self._history, self._lists
+        history = self._history
+        lists = self._lists
         if anomaly.kind == "appends out of order":
             return {self._list_reader(int(lists.element_of[list(anomaly.steps)].max()))}
         if anomaly.kind not in ("lists differ", "read changed", "own write missed"):
@@ -72,7 +75,9 @@ class Witnesses:
         This adds a reader for each write that was read, and then the writer of each version that any of these
         transactions read.
         """
-        history, lists, registers = self._history, self._lists, self._registers
+        history = self._history
+        lists = self._lists
+        registers = self._registers
         steps = self._steps_of(members)
         elements = np.sort(lists.element_of[steps[history.step_kind[steps] == APPEND]])
         last_elements = {int(lists.key[element]): element for element in elements[elements != NOWHERE].tolist()}
@@ -122,7 +127,8 @@ class Witnesses:
         """Return the steps that wrote the values that a step read, in list order. `NOWHERE` marks a value that was
         never written.
         """
-        history, lists = self._history, self._lists
+        history = self._history
+        lists = self._lists
         key, length = history.step_key[step], history.step_value[step]
         if history.step_kind[step] == READ_VALUE:
             return self._registers.sources_of(np.array([step]))
@@ -135,7 +141,8 @@ class Witnesses:
 
     def _list_reader(self, element: int) -> int:
         """Return the transaction that read the shortest list which contains the element."""
-        history, reads = self._history, self._lists.reads_of(element)
+        history = self._history
+        reads = self._lists.reads_of(element)
         return int(history.step_transaction[reads[history.step_value[reads].argmin()]])
 
     def _steps_of(self, members: set[int]) -> Numbers:

@@ -64,7 +64,8 @@ class Linearizable(Checker):
             return self._unknown("no model was given: set `model` in the options of the check")
         if isinstance(options.model, RuleModel):
             return self._unknown(f"{describe_missing_specification(options.model)}: remove this checker")
-        limits, parts = options.limits, []
+        limits = options.limits
+        parts = []
         budget = Budget(limits)
         seconds_used = 0.0
         try:
@@ -142,12 +143,14 @@ class Linearizable(Checker):
             return CheckResult(self.name, "violation", sentence, findings, statistics, gone=gone)
         if undecided:
             return self._unknown(undecided, statistics)
-        sentence, linearization = _valid_sentence(statistics), None
+        sentence = _valid_sentence(statistics)
+        linearization = None
         if self.linearization:
             linearization = {key: order for part in parts for key, order in part.linearization.items()}
             missing = next((part.no_linearization for part in parts if part.no_linearization), "")
             if missing:
-                sentence, linearization = f"{sentence}; the linearization could not be computed: {missing}", None
+                sentence = f"{sentence}; the linearization could not be computed: {missing}"
+                linearization = None
         return CheckResult(self.name, "valid", sentence, statistics=statistics, linearization=linearization)
 
 

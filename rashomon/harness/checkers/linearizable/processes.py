@@ -152,7 +152,8 @@ class _Worker:
         self.deadline = 0.0
 
     def send(self, job: Job, limits: Limits, memory_mb: int, deadline: float) -> None:
-        self.job, self.deadline = job, deadline
+        self.job = job
+        self.deadline = deadline
         try:
             arguments = pickle.dumps(job.arguments)
         except Exception as error:  # pickling a user's object may raise anything

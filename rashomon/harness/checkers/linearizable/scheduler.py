@@ -267,7 +267,9 @@ def _search_in_processes(
                 out_of_memory += _stopped_by("memory", partitions)
             partitions = out_of_time
             if not out_of_time:
-                partitions, out_of_memory, jobs = out_of_memory, [], 1
+                partitions = out_of_memory
+                out_of_memory = []
+                jobs = 1
                 pool.restart_with_one_process()
             for partition in partitions:
                 partition.stopped = None

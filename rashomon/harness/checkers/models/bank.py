@@ -142,7 +142,8 @@ def summarize_totals(
 
     `subject` names these reads in the result's sentence.
     """
-    name, statistics = BankAccounts.name, {"looks": looks, "wrong totals": wrong, **statistics}
+    name = BankAccounts.name
+    statistics = {"looks": looks, "wrong totals": wrong, **statistics}
     if not looks:
         return CheckResult(name, "unknown", "no transaction read all accounts", statistics=statistics)
     if not wrong:

@@ -32,7 +32,8 @@ class StoreState:
 
     def after(self, written: Mapping[str, Hashable]) -> StoreState:
         """Return the store after these writes."""
-        shards, hash_after = list(self.shards), self._hash
+        shards = list(self.shards)
+        hash_after = self._hash
         for key, value in written.items():
             index = hash(key) % _SHARDS
             values = shards[index] = dict(shards[index])

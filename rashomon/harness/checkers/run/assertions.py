@@ -32,12 +32,14 @@ class Assertions(Checker):
         if not options.assertions:
             return self._unknown("the system has no `assertions`: add some, or remove this checker")
         recorded = {event.get(_ASSERTION): event for event in recorded_by_harness(history, _ASSERTION)}
-        findings, doubts = list[Finding](), list[str]()
+        findings = list[Finding]()
+        doubts = list[str]()
         for name in options.assertions:
             if (event := recorded.get(name)) is None:
                 doubts.append(f'the run ended before the assertion "{name}" was checked')
             elif event.get("verdict") == "violation":
-                text, time = str(event.get("value")), event["time"]
+                text = str(event.get("value"))
+                time = event["time"]
                 findings.append(Finding(self.name, FAILED_ASSERTION, text, prefix_end=time, assertion=name))
             elif event.get("verdict") != "valid":
                 doubts.append(str(event.get("value")))

@@ -82,11 +82,13 @@ def _make_call(
     began: int, invocation: Event, ended: int | None, completion: Event, options: CheckOptions
 ) -> ClientCall:
     operation = Operation(f=invocation["f"], key=invocation.get("key", ""), value=invocation.get("value"))
-    is_write, succeeded = not options.is_read(operation), completion["type"] == "ok"
+    is_write = not options.is_read(operation)
+    succeeded = completion["type"] == "ok"
     changed_nothing = False
     if is_write and succeeded and options.model is not None:
         (completed,) = pair_events([invocation, completion]).operations
         changed_nothing = options.model.problem(completed) is None and options.model.pure(completed)
-    replica, error = completion.get("replica"), str(completion.get("error") or "")
+    replica = completion.get("replica")
+    error = str(completion.get("error") or "")
     called, returned = int(invocation["time"]), int(completion["time"])
     return ClientCall(called, returned, is_write, succeeded, changed_nothing, replica, error, began, ended)

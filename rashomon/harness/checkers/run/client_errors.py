@@ -276,7 +276,8 @@ def _operations_while_recovering(history: Sequence[Event], recovery_seconds: flo
     called_at: dict[Any, int] = {}
     healed_at = 0
     for event in history:
-        process, time = event.get("process"), int(event.get("time", 0))
+        process = event.get("process")
+        time = int(event.get("time", 0))
         if process == NEMESIS:
             healed_at = time
         elif process == HARNESS:
@@ -339,7 +340,8 @@ def _successes_while_unreachable(history: Sequence[Event]) -> tuple[int, Counter
     events = non_client_events(history)
     known = [event["replicas"] for event in events if event.get("f") in (PROGRESS, STALLED) and event.get("replicas")]
     replicas = set(known[0]) if known else None
-    without_replica, elsewhere = 0, Counter[str]()
+    without_replica = 0
+    elsewhere = Counter[str]()
     active: list[_Outage] = []
     for called, event in _completions(history):
         if event.get("replica") == RESOURCE:
@@ -365,7 +367,8 @@ def _rejected_operations(history: Iterable[Event], model: Model | None) -> Count
     """
     write_may_be_rejected = model is not None and traits_by_name(model.name).write_may_be_rejected
     functions = _NEVER_REJECTED - {"write"} if write_may_be_rejected else _NEVER_REJECTED
-    rejected, done = Counter[str](), set[str]()
+    rejected = Counter[str]()
+    done = set[str]()
     for event in history:
         if event.get("type") == "ok" and (f := event.get("f")) in functions and event.get("replica") != RESOURCE:
             if event.get("result") is False:
@@ -380,7 +383,8 @@ def _successes_without_request(history: Iterable[Event]) -> Counter[str]:
 
     A replica is included only if its successful operations outnumber its requests by more than two to one.
     """
-    succeeded, requests = Counter[str](), dict[str, int]()
+    succeeded = Counter[str]()
+    requests = dict[str, int]()
     for event in history:
         if event.get("process") == HARNESS:
             requests = event.get(REQUESTS, requests)

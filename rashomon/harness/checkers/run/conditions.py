@@ -104,7 +104,8 @@ def _describe_failures(attempts: Attempts, consequence: str) -> str:
 
 
 def _problem_of_operations_in_run(history: Sequence[Event], options: CheckOptions) -> str | None:
-    operations, minimum = count_operations(history), options.minimum_operations
+    operations = count_operations(history)
+    minimum = options.minimum_operations
     if operations.ok < minimum:
         frequent = [error for error in count_errors(history) if error.count > operations.ok]
         why = next((f"; {error.count:,} ended with {error.text}" for error in frequent), "")

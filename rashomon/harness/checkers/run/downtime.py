@@ -155,7 +155,8 @@ class CallIndex:
             begin = max(previous_success, earliest_call) if begin is None else begin
             if call.succeeded:
                 yield Downtime(begin, call.ended, call)
-                begin, previous_success = None, call.ended
+                begin = None
+                previous_success = call.ended
         if begin is not None:
             yield Downtime(begin, calls[-1].ended, None)
 
@@ -254,7 +255,8 @@ def _calls_around_faults(
     """Read only the calls between each fault and the next effective write, so that a long history is measured quickly."""
     upcoming = sorted(faults, key=lambda fault: fault.begun_at, reverse=True)
     calls: list[ClientCall] = []
-    latest_effect, horizon = 0, -math.inf
+    latest_effect = 0
+    horizon = -math.inf
 
     def is_wanted(called: int, ended: int) -> bool:
         nonlocal latest_effect, horizon

@@ -76,7 +76,10 @@ class Liveness(Checker):
     question = "Did every replica keep running, and did the cluster respond again after the faults?"
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
-        findings, doubts, progress, wiped = list[Finding](), list[str](), list[str](), False
+        findings = list[Finding]()
+        doubts = list[str]()
+        progress = list[str]()
+        wiped = False
         statistics: dict[str, Any] = {}
         events = _with_logs(history)
         unconfirmed = {str(event.get("about")): event.get("doubt") for event in events if event.get("f") == REAL_TIME}
@@ -137,7 +140,8 @@ def observation(f: str, text: str, replicas: Sequence[str] = (), doubt: str | No
 
 
 def _finding(event: Event) -> Finding:
-    text, time = str(event["value"]), int(event["time"])
+    text = str(event["value"])
+    time = int(event["time"])
     detail = text.removesuffix(".")
     if event["f"] == DIED:
         replicas = " and ".join(event.get("replicas") or ["A replica"])

@@ -111,7 +111,8 @@ def in_registers(history: FinishedKey, model: Model) -> LossCount:
 def _count_missing(changes: Iterable[HistoryOperation], times_found: Callable[[Hashable], int]) -> LossCount:
     """Count lost insertions by comparing each value's acknowledged insertions with the number of times it was found."""
     by_value = grouped(successes_of(changes), lambda change: canonical(change.value))
-    count, candidates = 0, []
+    count = 0
+    candidates = []
     for value, puts in by_value.items():
         if (missing := len(puts) - times_found(value)) > 0:
             count += missing

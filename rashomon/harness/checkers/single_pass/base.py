@@ -139,8 +139,10 @@ class SinglePassChecker(Checker):
         """
         if len(self.findings) >= MAX_FINDINGS and any(finding.anomaly == anomaly for finding in self.findings):
             return
-        shown, is_complete = proof[:_MAX_SHOWN], len(proof) <= _MAX_SHOWN
-        key, end = proof[0].key, last_return_ns(shown)
+        shown = proof[:_MAX_SHOWN]
+        is_complete = len(proof) <= _MAX_SHOWN
+        key = proof[0].key
+        end = last_return_ns(shown)
         self.findings.append(
             Finding(self.name, anomaly, sentence, key, proof_as_json(shown), end, is_complete, omission=omission)
         )

@@ -235,7 +235,8 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
         from rashomon.harness.clusters.hosts.docker.detached_project import run_in_container
 
         return run_in_container(record, replica, command)
-    network, namespace = record.children[NETWORK].pid, record.facts["namespaces"][replica]
+    network = record.children[NETWORK].pid
+    namespace = record.facts["namespaces"][replica]
     directory = record.data / replica
     temporary: Path | None = Place(replica, replica, 0, 0, directory).temporary
     view = None

@@ -71,7 +71,8 @@ def control_containers() -> Iterator[ControlledCluster]:
     if lock is None:
         raise ClusterError("another rashomon command is using the containers: wait for it to end")
     with lock, Engine() as engine:
-        containers, provision = engine.containers(), _read_provision(engine)
+        containers = engine.containers()
+        provision = _read_provision(engine)
         system = BuiltinReplicas(provision["protocol"], provision["options"], provision["machine"], provision["bugs"])
         host = RunningContainers(replica_names(len(provision["replicas"])))
         if missing := [part for part in host.replicas if part not in containers]:

@@ -117,7 +117,8 @@ class DetachedProcesses(DetachedKind):
     def replicas(self, record: ClusterRecord | None) -> list[DetachedReplica]:
         if record is None:
             return []
-        ports, token = record.facts["ports"], record.facts["token"]
+        ports = record.facts["ports"]
+        token = record.facts["token"]
         replicas = []
         for replica in record.facts["replicas"]:
             state = replica_state(record, replica)

@@ -25,7 +25,8 @@ def describe_external(record: ClusterRecord) -> list[str]:
     """
     from rashomon.harness.systems.external_loader import load_external_system  # slow to import
 
-    system, state = load_external_system(record.facts["system"])(), read_state(record)
+    system = load_external_system(record.facts["system"])()
+    state = read_state(record)
     system.status_socket_path = record.data / "harness.sock"
 
     def describe_role(replica: str) -> str:
@@ -55,10 +56,13 @@ def _describe_project(
     from rashomon.harness.clusters.networks.outside import describe_all, read_uses  # slow to import
 
     uses = read_uses(record.data / "containers", services)
-    containers, width, lines = find_containers(record), max(map(len, services)) + 2, []
+    containers = find_containers(record)
+    width = max(map(len, services)) + 2
+    lines = []
     states = {name: containers[name].state if name in containers else "down" for name in services}
     for name, service in services.items():
-        container, details = containers.get(name), []
+        container = containers.get(name)
+        details = []
         if name in record.facts["replicas"]:
             details = [describe_role(name) if states[name] == "up" else "", f"({service})"]
         elif container and container.state == "down":
@@ -80,7 +84,8 @@ def describe_builtin(
     kind: DetachedKind, record: ClusterRecord | None, replicas: Sequence[DetachedReplica]
 ) -> list[str]:
     """Return lines with the address, state and role of each built-in replica, the faults, and a request to try."""
-    state, statuses = read_state(kind.controller_record(record)), _statuses(replicas)
+    state = read_state(kind.controller_record(record))
+    statuses = _statuses(replicas)
     lines = [_line(replica, statuses[replica.name], state) for replica in replicas]
     lines += _describe_faults(state, {replica.name: replica.state for replica in replicas})
     lines += _describe_proxy(kind.proxy_server(record))
@@ -114,7 +119,8 @@ def _wait_for_leader(kind: DetachedKind, record: ClusterRecord | None) -> str:
     """Wait for a leader that is not isolated, and return its URL."""
 
     def find() -> str:
-        replicas, state = kind.replicas(record), read_state(kind.controller_record(record))
+        replicas = kind.replicas(record)
+        state = read_state(kind.controller_record(record))
         leader = current_leader(_statuses(replicas), state["isolated"])
         return next((replica.address for replica in replicas if replica.name == leader), "")
 

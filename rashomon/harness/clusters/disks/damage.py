@@ -44,7 +44,8 @@ def damage_one_of(
         with _opened(path := paths_by_name[name]) as descriptor:
             if not (end := _end_of_data(descriptor)):
                 continue
-            size, flipped = os.fstat(descriptor).st_size, []
+            size = os.fstat(descriptor).st_size
+            flipped = []
             amount = min(end, damage.amount or rng.randint(1, end))
             if damage.kind == "truncate":
                 os.ftruncate(descriptor, end - amount)

@@ -118,7 +118,9 @@ class LocalDisks:
         disk = self._disks.setdefault(replica, _ReplicaDisk(files))
         self._drop_failed_writes(replica)
         files.discard_trace()
-        disk.files, disk.calls_at_start, disk.changed_at = files, disk.calls, -math.inf
+        disk.files = files
+        disk.calls_at_start = disk.calls
+        disk.changed_at = -math.inf
 
     def begin_workload(self) -> None:
         if self.is_setup_synced:  # a container's files are always synced now
@@ -133,7 +135,8 @@ class LocalDisks:
 
     def after_erasing(self, replica: str) -> None:
         if disk := self._disks.get(replica):
-            disk.damaged_file, disk.is_left_out = "", False
+            disk.damaged_file = ""
+            disk.is_left_out = False
             disk.dropped_syncs = self.calls(replica).failed_syncs
             disk.files.discard_trace()
 
@@ -268,7 +271,8 @@ class LocalDisks:
         tracers = list(tracer_by_index.values())
         for replica in filter(self._disks.__contains__, replicas):
             disk = self._disks[replica]
-            disk.tracers, disk.survey = tracers, None
+            disk.tracers = tracers
+            disk.survey = None
             disk.killed_by = number
             disk.partial = partial._replace(seed=f"{partial.seed} {replica}", synced_names=self.synced_names)
 
@@ -311,7 +315,8 @@ class LocalDisks:
                 damaged = disk.files.damage(damage)
             except OSError as error:
                 raise ClusterError(str(error), replica=replica) from error
-        disk.damaged_file, disk.is_left_out = damaged.file, False
+        disk.damaged_file = damaged.file
+        disk.is_left_out = False
         return damaged
 
     def is_damaged(self, replica: str) -> bool:

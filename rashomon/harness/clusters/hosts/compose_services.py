@@ -305,7 +305,8 @@ class Services(DockerHost):
         self._start_container(place.replica)
 
     def _start_container(self, name: str) -> None:
-        container, since = self.container(name), time.time()
+        container = self.container(name)
+        since = time.time()
         self._interceptors.before_start(name)
         self.engine.call("start", container)
         if name in self._followed:
@@ -370,9 +371,11 @@ class Services(DockerHost):
         only wraps a command (see `ScriptRunner.run_on`).
         """
         (command,), environment = programs.commands.values(), {**os.environ, **self._children.record.mark}
-        log, directory = self.directory / f"{name}.txt", None
+        log = self.directory / f"{name}.txt"
+        directory = None
         if name == "setup":
-            environment, directory = {**environment, **programs.environment}, programs.folder
+            environment = {**environment, **programs.environment}
+            directory = programs.folder
             command = [*_SUPERVISED, *command]
         elif (state := self.state(place.replica)) == "up":
             variables = [f"--env={key}={value}" for key, value in programs.environment.items()]
@@ -454,7 +457,8 @@ class Services(DockerHost):
         with self._creating:
             if replica not in self._followed:
                 self._followed.add(replica)
-                since, container = time.time(), self._known(replica)
+                since = time.time()
+                container = self._known(replica)
                 self._children.log_path(replica).write_bytes(self.engine.log(container) if container else b"")
                 if container:
                     self._follow_log(replica, since)

@@ -129,7 +129,8 @@ class Containers(DockerHost):
         """Return the service of the first replica in `containers`, which may still be starting."""
         if not (places := places_of(containers)):
             return None
-        first, container = places[0], containers[places[0].replica]
+        first = places[0]
+        container = containers[places[0].replica]
         wait_until(
             lambda: bool(StandingService.of(first)) or not self.engine.container(container.id).running, READY_SECONDS
         )

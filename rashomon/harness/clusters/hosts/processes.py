@@ -128,7 +128,8 @@ class Processes(Host):
         if self._server and (name == replica or is_traced_script):
             command = self._server.wrap(replica if name == replica else f"{replica}/script", command)
             files.append(self._server.descriptor)
-        command, is_supervised = self.wrap_command(command), self._enter is not None
+        command = self.wrap_command(command)
+        is_supervised = self._enter is not None
         return self._children.spawn(name, command, programs.environment, files=files, is_supervised=is_supervised)
 
     def kill(self, replica: str) -> None:

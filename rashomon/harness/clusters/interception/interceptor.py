@@ -141,7 +141,8 @@ class Interceptor:
             search = ValueSearch(tracers, since)
             loss, survey = self._log.lose_power(self._stopped_files(), _name_of, search, PartialWrites(*partial))
         else:
-            paths_by_name, loss = self._files(), Loss(0, {})
+            paths_by_name = self._files()
+            loss = Loss(0, {})
             survey = FileSurvey(paths_by_name, *split_by_time(paths_by_name, since)).finish(tracers, {}, loss, False)
         return {"kept": loss.kept, "files": loss.files, "survey": survey}
 

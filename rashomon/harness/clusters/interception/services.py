@@ -41,7 +41,9 @@ class Interceptors:
     def __init__(
         self, needs: Mapping[str, Interception], directory: Callable[[], Path], last_error: Callable[[str], str]
     ) -> None:
-        self._needs, self._directory, self._last_error = needs, directory, last_error
+        self._needs = needs
+        self._directory = directory
+        self._last_error = last_error
         self._connections: dict[str, _InterceptorConnection] = {}
         self._files: dict[str, _VolumeFiles] = {}
         self._script_places: list[str] = []
@@ -84,7 +86,8 @@ class Interceptors:
                 found = connection.request("launch", volumes=list(volumes), own_volumes=list(own_volumes))
             except ClusterError as error:
                 raise ClusterError(f"cannot start {name}: {error}", replica=name) from error
-            self._files[name].mounts, self._files[name].has_own_volume = found["mounts"], bool(found["own_volumes"])
+            self._files[name].mounts = found["mounts"]
+            self._files[name].has_own_volume = bool(found["own_volumes"])
             if Interception.POINTS in self._needs[name]:
                 self.disks.watch_first_start(name)
 
@@ -138,7 +141,9 @@ class _InterceptorConnection:
     """The connection to one interceptor, which is opened by the first request."""
 
     def __init__(self, name: str, directory: Path, last_error: Callable[[str], str]) -> None:
-        self._name, self._directory, self._last_error = name, directory, last_error
+        self._name = name
+        self._directory = directory
+        self._last_error = last_error
         self._lock = threading.Lock()
         self._socket = socket.socket(socket.AF_UNIX)
         self._socket.settimeout(_RESPONSE_SECONDS)
@@ -173,7 +178,8 @@ class _VolumeFiles:
     """Implements `ReplicaFiles` for the volumes of a container. `connection` is None if it is not intercepted."""
 
     def __init__(self, name: str, connection: _InterceptorConnection | None) -> None:
-        self._name, self._connection = name, connection
+        self._name = name
+        self._connection = connection
         self.mounts: dict[str, bool] = {}
         self.has_own_volume = False
 

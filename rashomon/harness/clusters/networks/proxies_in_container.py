@@ -36,7 +36,8 @@ class ProxiesInContainer(ProxiedLinks):
         self._is_open = False
 
     def connect(self) -> None:
-        port, proxies = self.open_api(), proxy_addresses(self._host.replicas)
+        port = self.open_api()
+        proxies = proxy_addresses(self._host.replicas)
         self._create(port, proxies)
         # Clear the links of replicas that the run does not use too, since they may have faults that were injected by hand.
         every_proxy = proxy_addresses(self._host.all_replicas())

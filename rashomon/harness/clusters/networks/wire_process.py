@@ -54,7 +54,8 @@ def why_no_namespaces() -> str | None:
         first = network.stdout.readline()
         if not first:
             return last_line(network.stderr.read()) or f"exit code {network.wait()}"
-        namespace, hosts = json.loads(first)["namespaces"]["n1"], Path("/etc/hosts")
+        namespace = json.loads(first)["namespaces"]["n1"]
+        hosts = Path("/etc/hosts")
         inside = inside_command(network.pid, namespace, Programs({"nothing": ["true"]}, {}, Path("/")), hosts=hosts)
         done = subprocess.run(inside, capture_output=True, text=True, check=False)
         network.stdin.close()

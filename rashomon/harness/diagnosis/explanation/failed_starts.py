@@ -72,7 +72,8 @@ class RootError(NamedTuple):
 
 def root_of_failed_start(finding: Finding, faults: Sequence[RecordedInjection]) -> RootError | None:
     """Return the facts of a finding that `explain_failed_starts` has explained, or None for any other finding."""
-    crash, explanation = finding.replica_exit, finding.explanation
+    crash = finding.replica_exit
+    explanation = finding.explanation
     if not (crash and explanation and explanation.cause_kind.startswith(FAILED_START)):
         return None
     words, *places = explanation.cause_kind.removeprefix(FAILED_START).split(PLACE_MARK)

@@ -206,7 +206,8 @@ class _FindingExplainer:
         )
 
     def _explain_operations(self, finding: Finding, proof: Sequence[HistoryOperation], focus: set[str]) -> TracedCause:
-        traffic, stores = self._traffic, self._stores
+        traffic = self._traffic
+        stores = self._stores
         last = max(proof, key=lambda operation: operation.call_ns)
         requests, of_last = self._requests(proof), self._requests([last])
         if _unspread(finding) is None:

@@ -67,7 +67,8 @@ def sent_between(traffic: Traffic, operations: Sequence[HistoryOperation]) -> It
     """Yield the first message with a key and a value of each write, to each other node of the proof."""
     last_ns = max(map(end_ns, operations))
     for write in operations:
-        keys, values = _keys(write), written_values(write)
+        keys = _keys(write)
+        values = written_values(write)
         for node in {operation.replica for operation in operations if values} - {write.replica}:
             sent = (message for message in traffic.between(write.call_ns, last_ns) if message.target == node)
             for message in islice(sent, _MAX_SEARCHED):

@@ -174,7 +174,8 @@ class RecordingExplainer:
                 "only the end of a long run's traffic is kept, here from "
                 f"{seconds(min(run.complete_from_ns, self._end_ns))} on. Try a shorter run, or a lower rate"
             )
-        value, reader = run.follow(missed.tracer), run.clients.served(missed.observer).node
+        value = run.follow(missed.tracer)
+        reader = run.clients.served(missed.observer).node
         if value is None or reader is None:
             return _no_path("the traffic does not show which replicas served the write and the read")
         is_alone = len(self._cluster.part_by_replica) == 1 and not run.has_traffic
@@ -231,7 +232,9 @@ def explain_missed_write(path: WritePath) -> MessageExplanation:
 
 
 def _describe_write(path: WritePath) -> str:
-    write, witness, entry = path.missed.write, path.missed.witness, path.value.entry
+    write = path.missed.write
+    witness = path.missed.witness
+    entry = path.value.entry
     name = f"the {write.f} of {path.missed.tracer}"
     if witness is not write:
         shown = f"a {witness.f} showed it at {seconds(path.proved_ns)}"

@@ -156,7 +156,8 @@ class Traffic:
 
     def for_results(self, message: SentMessage, focus: Collection[str]) -> TracedMessage:
         """Return a message as a finding stores it. The shortened body keeps the words of `focus`."""
-        fault, delivery = self.fault_that_dropped(message), message.delivery
+        fault = self.fault_that_dropped(message)
+        delivery = message.delivery
         return TracedMessage(
             key=message.key,
             time=message.time_ns,

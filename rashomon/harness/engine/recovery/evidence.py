@@ -341,7 +341,8 @@ class VerifiedFinalReads(PatientFinalReads):
 
         Under linearizability, it is already a stale read. A search still waits, because lasting lag is worse.
         """
-        checks, workload = self._spec.checks, self._workload
+        checks = self._spec.checks
+        workload = self._workload
         checkers = checks.checkers or workload.checkers_for(self._spec.workload.options)
         isolation = checks.options.get("isolation", {})
         is_strict = Linearizable.name in checkers or isolation.get("level") == "strict-serializable"

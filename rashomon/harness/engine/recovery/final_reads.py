@@ -174,7 +174,8 @@ class PatientFinalReads:
         events = self._events_of_keys(events, keys)
         self._record(REPEATING, "acknowledged writes are missing, so the final reads are repeated")
         self._show_phase("repeating final reads")
-        pause_seconds, previous_state = _FIRST_PAUSE_SECONDS, self._settled_state()
+        pause_seconds = _FIRST_PAUSE_SECONDS
+        previous_state = self._settled_state()
         waiting_since = self._runtime.now()
         while keys:
             events += self._send_changes()

@@ -42,8 +42,10 @@ class ReplicaRecovery:
 
     def run(self, history: History, tick: Tick) -> None:
         """Record which replicas did not recover. Nothing is recorded if `tick` ends the run early."""
-        runtime, seconds = self._clients.runtime, self._spec.recovery_seconds
-        since, deadline = history.now(), runtime.now() + seconds
+        runtime = self._clients.runtime
+        seconds = self._spec.recovery_seconds
+        since = history.now()
+        deadline = runtime.now() + seconds
         missing = self._missing(self._awaited)
         while missing and (left := deadline - runtime.now()) > 0:
             if not tick(left):

@@ -123,7 +123,8 @@ def read_run_settings(history: Path) -> RunSettings:
             if (options := run["checks"]["options"]["isolation"])["sql"]:
                 return settings._replace(sql_options=options)
         return settings
-    directory, head = Path(os.path.realpath(history.parent)), ""
+    directory = Path(os.path.realpath(history.parent))
+    head = ""
     with suppress(OSError):
         if (directory / "jepsen.log").is_file() and history.name in ("history.edn", "history.txt", "jepsen.log"):
             with open_text(directory / "jepsen.log") as file:

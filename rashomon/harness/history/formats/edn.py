@@ -277,7 +277,8 @@ def _translate(text: str, brackets: str, separator: str, is_last: bool = False) 
     """
     if len(text) > _LONG or ";" in text or '"' in text:
         raise ValueError("it is long, or has a comment or an unusual string")
-    translation, end = "", 0
+    translation = ""
+    end = 0
     text += "" if is_last else '""'  # stands for the literal
     while match := _TOKEN.match(text, end):
         kind, token, end = match.lastgroup, match[match.lastgroup or 0], match.end()

@@ -176,7 +176,8 @@ def _is_echo_response(value: Any) -> bool:
 
 def read_edn(path: Path) -> NumberedEvents:
     """Yield the line number and event for each entry of a file of Jepsen operation maps or log lines."""
-    events, log = raw_events(path), path.with_name("history.txt")
+    events = raw_events(path)
+    log = path.with_name("history.txt")
     if path.name == "history.edn" and log.is_file():
         events = _with_logged_polls(events, log)
     return _with_results(events, keyed=False)

@@ -160,7 +160,8 @@ def _items_in_any_lines(path: Path) -> NumberedItems:
     with open_text(path) as file:
         text = file.read(_BLOCK_BYTES)
         is_list = text.lstrip().startswith("[")
-        position, line = text.index("[") + 1 if is_list else 0, 1
+        position = text.index("[") + 1 if is_list else 0
+        line = 1
         line += text.count("\n", 0, position)
         while True:
             start = next((index for index in range(position, len(text)) if text[index] not in ", \t\r\n"), len(text))
@@ -170,7 +171,8 @@ def _items_in_any_lines(path: Path) -> NumberedItems:
             except (ValueError, RecursionError) as error:
                 more = file.read(max(_BLOCK_BYTES, len(text))) if len(text) - start < MAX_LINE_LENGTH else ""
                 if more:
-                    text, position = text[position:] + more, 0
+                    text = text[position:] + more
+                    position = 0
                     continue
                 rest = text[start:].strip()
                 if rest == ("]" if is_list else ""):
@@ -309,7 +311,8 @@ def _pair(  # noqa: C901 (a hot loop, which avoids function calls for each line)
                     return None
                 value, result = event.value, event.result
                 if result is UNSET:
-                    result, operation.has_result = None, kind != "ok"
+                    result = None
+                    operation.has_result = kind != "ok"
                     lacks_results = lacks_results or (kind == "ok" and operation.f in RETURNING)
                 else:
                     has_results = True
@@ -332,7 +335,8 @@ def _pair(  # noqa: C901 (a hot loop, which avoids function calls for each line)
         return None
     record = without_failed(operations)
     record.has_times = has_times or not operations
-    record.is_from_run, record.is_from_programs = are_final, counts_messages
+    record.is_from_run = are_final
+    record.is_from_programs = counts_messages
     # If no event has a result, the values of the completions may be the results.
     return None if latest > MAX_TIME_NS or is_never(latest) or (lacks_results and not has_results) else record
 
@@ -345,7 +349,8 @@ def _lines(
     If `limits_depth` is false, the caller must reject values that are nested too deeply.
     """
     decode = Decoder(_EventLine).decode_lines
-    count, first_number = 0, 1
+    count = 0
+    first_number = 1
     for block in _blocks(path):
         report(count)
         if count and not block.endswith(b"\n") and not _is_json(block):
@@ -383,7 +388,8 @@ def _blocks(path: Path) -> Iterator[bytes]:
 
     Raises `ValueError` if a line is very long, or contains a lone carriage return, which may be a line break.
     """
-    rest, is_first = b"", True
+    rest = b""
+    is_first = True
     with path.open("rb") as file:
         while chunk := file.read(_BLOCK_BYTES):
             rest += chunk

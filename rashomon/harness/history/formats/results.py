@@ -139,7 +139,8 @@ def interpret_empty_queues(record: PairedOperations) -> None:
 
 def with_null_results(record: PairedOperations, reads: Collection[HistoryOperation]) -> PairedOperations:
     """Return a history in which some operations have instead returned null. One without a completion returns last."""
-    converted, everything = set(reads), record.with_failed()
+    converted = set(reads)
+    everything = record.with_failed()
     last_time = max(operation.return_ns or operation.call_ns for operation in everything)
     successes = [
         structs.replace(read, type="ok", value=None, result=None, error=None, has_result=True)

@@ -276,7 +276,8 @@ class Rows:
                 returned = self.times.nanoseconds(returned, columns.units["return"], "return", number)
         else:
             call = returned = self.times.time_of_untimed_row(number)
-        has_steps, replica = STEPS in columns.positions, row.get("replica")
+        has_steps = STEPS in columns.positions
+        replica = row.get("replica")
         return make_operation(
             line=number,
             process=AnonymousProcess(f"operation {number}") if process is None else process,
@@ -337,7 +338,8 @@ class Rows:
         record.has_times = record.has_invocations = self.times.has_times
         operations = record.with_failed()
         calls = {operation.call_ns for operation in operations}
-        start, notes = min(calls), self.notes()
+        start = min(calls)
+        notes = self.notes()
         divisor = unit_divisor(start, max(calls)) if self.times.form == NUMBER and not self._has_units else 1
         if divisor > 1:
             notes += f"{'; ' if notes else ''}times are {'nanoseconds' if divisor == SECOND else 'milliseconds'}"

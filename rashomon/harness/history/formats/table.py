@@ -105,7 +105,8 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
                 if not any(map(str.strip, row)) or row == names or _is_decoration(row):
                     continue
                 if cells is None:
-                    names, cells = row, _Cells(_columns(row, rows, line), rows, delimiter)
+                    names = row
+                    cells = _Cells(_columns(row, rows, line), rows, delimiter)
                     continue
                 if len(row) < len(names) or any(map(str.strip, row[len(names) :])):
                     raise BadLine(
@@ -230,7 +231,8 @@ class _Cells:
         process, kind, f, key, value, result, replica, error, _, _, time, final = self._pick(row)
         if self._nameless:
             self._reject_unnamed_cells(row, line)
-        process, f = whole_number(parse_cell(process)), f.strip()
+        process = whole_number(parse_cell(process))
+        f = f.strip()
         if process != NEMESIS and kind != "invoke" and (kind != "ok" or error):
             is_invocation = kind.strip().lstrip(":").casefold() == "invoke"
             kind = "invoke" if is_invocation else self._rows.outcome(kind, True, not is_no_error(error), line)

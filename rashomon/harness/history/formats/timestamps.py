@@ -160,7 +160,8 @@ class Timestamps:
         if time < earliest:
             raise BadHistory(describe_decreasing_time(written, self._latest_as_written))
         if time >= self._latest:
-            self._latest, self._latest_as_written = time, written
+            self._latest = time
+            self._latest_as_written = written
         return self._latest
 
     def _time_of_nemesis(self, written: Any) -> int:

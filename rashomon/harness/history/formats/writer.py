@@ -216,7 +216,8 @@ def _write_porcupine(events: Iterable[Event], file: TextIO) -> None:
         shown = ("" if result is None else result) if f == "get" and kind == "ok" else value
         if not isinstance(shown, str) and not (f == "get" and kind == "invoke"):
             raise BadInput(f"{where} strings only, not {shown!r}")
-        key, text = edn.dumps(str(event.get("key", ""))), edn.dumps(shown)
+        key = edn.dumps(str(event.get("key", "")))
+        text = edn.dumps(shown)
         file.write(f"{{:process {processes.name(event)}, :type :{kind}, :f :{f}, :key {key}, :value {text}}}\n")
 
 

@@ -202,7 +202,9 @@ class ComparedRun:
 def read_compared_run(directory: Path) -> ComparedRun:
     """Read a run directory for a comparison. Raises `BadInput` if the directory contains symbolic links."""
     run = read_run_directory(directory)
-    result, shown, system = for_display(run.results), read_shown_findings(run), run.results.system
+    result = for_display(run.results)
+    shown = read_shown_findings(run)
+    system = run.results.system
     warnings = list(run.problems)
     if result.interrupted:
         warnings.append("The run was interrupted.")
@@ -218,7 +220,8 @@ def read_compared_run(directory: Path) -> ComparedRun:
         why = why_lost(worst, steps) if worst else ""
     except DAMAGED_DATA:
         warnings.append("The events cannot be shown, because the history or the trace is damaged.")
-        events, why = [], ""
+        events = []
+        why = ""
     title = result.headline or headline(result, shown).text
     work_ended = next((note.time for note in read_notes(run.events) if note.text == WORK_OVER), shown.end)
     figures = performance_figures((operation.displayed for operation in operations), 0, work_ended)

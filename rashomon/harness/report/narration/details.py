@@ -250,7 +250,8 @@ def select_log_lines(
     ]
     patterns = [line_pattern(line.text) for line in lines]
     totals = Counter(zip((line.replica for line in lines), patterns, strict=True))
-    shown, positions = Counter[str](), Counter[str]()
+    shown = Counter[str]()
+    positions = Counter[str]()
     previous_ns: dict[str, int] = {}
     ranks = []
     for index, (line, pattern) in enumerate(zip(lines, patterns, strict=True)):

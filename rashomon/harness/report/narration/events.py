@@ -205,7 +205,9 @@ def fault_events(
                 proof == "unverified" and key == "inject" and _lost_any(fault, traced)
             )
             for event in events:
-                event.key, event.value, event.is_verified = key, fault.number, is_verified
+                event.key = key
+                event.value = fault.number
+                event.is_verified = is_verified
             yield from () if claimed else events
 
 

@@ -136,7 +136,8 @@ class Narrator:
         return describe_operation(operation)
 
     def _outcome(self, operation: Fields, outcome: Fields) -> str:
-        status, content = outcome.get("type"), self._content(operation, outcome)
+        status = outcome.get("type")
+        content = self._content(operation, outcome)
         return f"{status}, {content}" if content else str(status)
 
     def _content(self, operation: Fields, outcome: Fields) -> str | None:
@@ -232,7 +233,8 @@ class ProgramNarrator(Narrator):
         return Narrator(detailed=bool(reason)).replica_event(time_ns, replica, kind, reason)
 
     def _operation(self, operation: Fields) -> str:
-        key, value = str(operation.get("key") or ""), operation.get("value")
+        key = str(operation.get("key") or "")
+        value = operation.get("value")
         if is_transaction(value):
             return super()._operation(operation)
         # Programs see only numeric keys. Any other key is the history's name for the only set or counter.

@@ -94,7 +94,8 @@ def _select_operations(events: Sequence[Event], narrator: Narrator) -> Iterator[
     for event in events:
         if event.get("process") in (NEMESIS, HARNESS):
             continue
-        replica, client = str(event.get("replica")), str(event.get("process"))
+        replica = str(event.get("replica"))
+        client = str(event.get("process"))
         if event["type"] == "invoke":
             yield narrator.request(event["time"], replica, client, event)
         else:
@@ -107,7 +108,8 @@ def _select_new_leaders(statuses: Iterable[Fields], narrator: Narrator) -> Itera
     """
     leads: dict[str, bool] = {}
     for sample in statuses:
-        replica, is_leader = sample["replica"], sample.get("leader") == sample["replica"]
+        replica = sample["replica"]
+        is_leader = sample.get("leader") == sample["replica"]
         if is_leader and not leads.get(replica, True):
             yield narrator.new_role(sample["time"], replica, sample.get("role") or "leader", is_exact=True)
         leads[replica] = is_leader

@@ -251,7 +251,8 @@ class _StoryReader:
         )
 
     def _events(self, first_ns: int, last_ns: int | None) -> list[StoryEvent]:
-        run, narrator = self.run, self.narrator
+        run = self.run
+        narrator = self.narrator
         steps = list(self.recorded.steps if self.recorded else ())
         faults = find_injections(run.events)
         recorded = list(step_events(steps, narrator))
@@ -312,7 +313,8 @@ class _ServerStoryReader(_StoryReader):
     _other_operations = 0
 
     def _events(self, first_ns: int, last_ns: int | None) -> list[StoryEvent]:
-        run, narrator = self.run, self.narrator
+        run = self.run
+        narrator = self.narrator
         log_lines, _ = select_log_lines(read_virtual_logs(run.path)[0], first_ns, last_ns)
         history = run.events
         if run.results.findings and not (self.scenario and self.scenario.point):  # a point may refer to any operation

@@ -207,7 +207,8 @@ class OrderAxis(TimeAxis):
     def __init__(self, spans: Sequence[tuple[int, int]]) -> None:
         times = sorted({time for span in spans for time in span})
         self.began, self.ended = times[0] - 1, times[-1] + 1
-        self.intervals, self.breaks = [(self.began, self.ended)], []
+        self.intervals = [(self.began, self.ended)]
+        self.breaks = []
         self._times = [self.began, *times, self.ended]
         self._positions = [0.0, *((rank + 0.5) / len(times) * 100 for rank in range(len(times))), 100.0]
 

@@ -140,7 +140,8 @@ class _DiagramBuilder:
             yield LaneGroup(plain_text(part, 40), round(left, 2), round(width, 2))
 
     def _row(self, row: StoryRow) -> DiagramRow:
-        first, time = row.first, f"{row.first.time_ns / 1e9:.3f}"
+        first = row.first
+        time = f"{row.first.time_ns / 1e9:.3f}"
         steps = [(number, self.explanations[number]) for number in row.steps]
         if row.fold:
             ends = [self.x.get(name, 0) for name in (*row.sources, *(sent.peer for sent in row.deliveries))]
@@ -191,12 +192,14 @@ class _DiagramBuilder:
 
     def _segments(self, lane: str, rows: Sequence[tuple[int, StoryRow]], end: int) -> Iterator[LaneSegment]:
         """Yield the parts of a lane. After a restart, a replica is not drawn as the leader until it reports that role."""
-        process, role = self.story.process_states.get(lane, "up"), self.story.roles.get(lane)
+        process = self.story.process_states.get(lane, "up")
+        role = self.story.roles.get(lane)
 
         def state() -> str:
             return "leader" if process == "up" and role == self.story.leader_role is not None else process
 
-        first, drawn = 1, state()
+        first = 1
+        drawn = state()
         for number, row in rows:
             for event in row.events:
                 if event.line.replica == lane and event.key == "role":
@@ -206,7 +209,8 @@ class _DiagramBuilder:
             if state() != drawn:
                 if number > first:
                     yield LaneSegment(self.x[lane], first, number, drawn)
-                first, drawn = number, state()
+                first = number
+                drawn = state()
         yield LaneSegment(self.x[lane], first, end, drawn)
 
 

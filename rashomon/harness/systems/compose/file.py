@@ -111,7 +111,8 @@ class ComposeFile:
         instances: dict[str, Instance] = {}
         for name in dict.fromkeys([*self._replicas, *self.services]):
             service = self._service(name)
-            count, is_job = service.instances, name in jobs and name not in self._replicas
+            count = service.instances
+            is_job = name in jobs and name not in self._replicas
             for number in range(1, count + 1):
                 key = name if count == 1 else f"{name}-{number}"
                 while count > 1 and key in self._defined:

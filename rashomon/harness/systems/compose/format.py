@@ -280,7 +280,8 @@ class Project:
         """Return the keys of the services in files that override each other, and whose paths start at `directory`."""
         services: dict[str, Any] = {}
         for path in paths:
-            file, replacements = self._file(path, variables), self._document(path).replacements
+            file = self._file(path, variables)
+            replacements = self._document(path).replacements
             for entry in as_list(file.get("include")):
                 services |= self._included(
                     entry if isinstance(entry, dict) else {"path": entry}, directory, variables, parents
@@ -335,7 +336,8 @@ class Project:
             return keys
         parent = parent if isinstance(parent, dict) else {"service": parent}
         file = directory / str(parent["file"]) if parent.get("file") else path
-        directory, chain = file.parent if parent.get("file") else directory, [*chain, (path.resolve(), name)]
+        directory = file.parent if parent.get("file") else directory
+        chain = [*chain, (path.resolve(), name)]
         base = self._extended(file, str(parent.get("service")), directory, variables, chain)
         return merge(base, keys, ("services", name), self._document(path).replacements)
 

@@ -93,8 +93,10 @@ def role_of(service: ComposeService, services: Collection[ComposeService]) -> Ro
         return Role.INACTIVE
     if _is_job(service, services):
         return Role.JOB
-    name, program = set(words_of(service.name)), _last_part("".join(service.command[:1]))
-    database, is_built = database_of(service), "build" in service.keys
+    name = set(words_of(service.name))
+    program = _last_part("".join(service.command[:1]))
+    database = database_of(service)
+    is_built = "build" in service.keys
     if _is_sentinel(service):
         return Role.SENTINEL
     if database and (name & images.ARBITERS or _CONTROLLER_SETTING.search(service.settings)):

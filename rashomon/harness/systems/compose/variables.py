@@ -47,7 +47,8 @@ class Variables:
         self._values: Values = {
             name: (value, Origin(name, None)) for name, value in {**os.environ, **overrides}.items()
         }
-        self._directory, self._characters_left = directory, MAX_REPEATED_CHARACTERS
+        self._directory = directory
+        self._characters_left = MAX_REPEATED_CHARACTERS
         self._original = self  # copies share its limit
         self._values = self.read([directory / ".env"]) | self._values
 
@@ -64,7 +65,8 @@ class Variables:
 
     def read(self, files: Iterable[Path]) -> Values:
         """Return the variables in environment files."""
-        found, scope = Values(), self.with_defaults({})
+        found = Values()
+        scope = self.with_defaults({})
         for file in files:
             for name, separator, quoted, literal, plain in _ASSIGNMENT.findall(read_text(file)):
                 quoted = re.sub(r"\\(.)", lambda escape: _ESCAPES.get(escape[1], escape[0]), quoted)

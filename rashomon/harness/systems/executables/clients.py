@@ -162,7 +162,8 @@ class Rollback:
         """Write a value in a transaction, abort the transaction, and check that the value is not visible."""
         if self.works is not None or not self._lock.acquire(blocking=False):
             return
-        value, was_written = random.randrange(1_000_000, 1_000_000_000), False
+        value = random.randrange(1_000_000, 1_000_000_000)
+        was_written = False
 
         def steps() -> Iterator[list[Any]]:
             nonlocal was_written
@@ -192,7 +193,9 @@ class Session:
     def __init__(
         self, client_class: Any, options: dict[str, Any], shared: Any = None, rollback: Rollback | None = None
     ) -> None:
-        self.client_class, self.options, self.shared = client_class, options, shared
+        self.client_class = client_class
+        self.options = options
+        self.shared = shared
         self.rollback = rollback or Rollback()
         self._is_described = _is_described(client_class)
         self._has_remarks = self._is_described or getattr(client_class, "reports_server_role", False) is True
@@ -397,7 +400,8 @@ def describe(
     """
     if error.__cause__ is not None and str(error) == "coroutine raised StopIteration":
         error = error.__cause__  # undo Python's conversion to RuntimeError
-    steps, file = _traceback_entries(error), _file_of(client_class)
+    steps = _traceback_entries(error)
+    file = _file_of(client_class)
     client_frames = [step for step in steps if _is_client_code(step, file)]
     if not bug_reason and (caught := _blindly_caught_cause(error, client_class)):
         text, is_client_bug = describe(caught, client_class, is_listed)

@@ -399,7 +399,8 @@ class HttpOperations(DescribedOperations):
         values: dict[str, Any],
     ) -> dict[str, Any]:
         """Send a request as the user `name`, or only log in. Returns the response, and what has changed for the user."""
-        state, values = http_requests.HttpUser(*map(dict, user)), {**defaults, **values}
+        state = http_requests.HttpUser(*map(dict, user))
+        values = {**defaults, **values}
         result: dict[str, Any] = {"status": None, "body": None, "saved": {}, "error": ""}
         if request is None:
             self.sender.log_in(name, state, values)

@@ -48,7 +48,8 @@ class ListPages:
         if not isinstance(values, (list, type(None))):
             raise UnusableResponse(f"with `next`, `result` must select an array, not {json.dumps(values):.2000}")
         self.values += self._without_repeated(response, values or [])
-        self.count, self._last_body = self.count + 1, response.body
+        self.count = self.count + 1
+        self._last_body = response.body
         self._paths.add(self.path)
         self.path = self._next_path(response) if values or "page" not in self._next else ""
         if self.path in self._paths and not values:

@@ -88,13 +88,15 @@ class UserRequests:
         self.deadline = 0.0
         self.secrets: set[str] = set()
         """The tokens and cookies that have arrived, which the harness must keep out of its files."""
-        self._options, self._host = options, host
+        self._options = options
+        self._host = host
         self._connection_by_host: dict[str, DeadlineConnection] = {}
         self.connection = self._connection_to(host)
 
     def _connection_to(self, host: str) -> DeadlineConnection:
         if host not in self._connection_by_host:
-            tls_name, remote_host = "", self._options.get("remote_hosts", {}).get(host)
+            tls_name = ""
+            remote_host = self._options.get("remote_hosts", {}).get(host)
             if self._options["tls"]:
                 public = _header(self.headers({}, self._options["options"]), "host")
                 tls_name = urlsplit(f"//{public}").hostname or remote_host or host
@@ -238,7 +240,8 @@ class UserRequests:
         self, request: RequestTemplate, user: HttpUser, values: Mapping[str, Any], path: str = ""
     ) -> ServiceResponse:
         """Send a request, and follow its redirects. `values` has what the user has not saved. `path` replaces the request's."""
-        path, values = path or self.path_of(request, user, values), self._all_values(request, user, values)
+        path = path or self.path_of(request, user, values)
+        values = self._all_values(request, user, values)
         if missing := [name for name in request["needs"] if name not in values]:
             advice = _UNSAVED_ADVICE if request["is_operation"] else ""
             raise NotDone(f"{request['request']} was not sent, because its user has not saved {{{missing[0]}}}{advice}")

@@ -100,7 +100,8 @@ class SharedState:
         """Yield the strings, bytes and integers that a value contains. The value's methods are not called, since they
         could have side effects.
         """
-        waiting, seen = [value], set[int]()
+        waiting = [value]
+        seen = set[int]()
         while waiting and len(seen) < _MAX_OBJECTS:
             current = waiting.pop()
             if isinstance(current, (str, bytes, int)):

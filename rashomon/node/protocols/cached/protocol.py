@@ -265,7 +265,8 @@ class Cached(GroupHost):
         store = self.paxos.state
         server = self.server
         if store.renewals != self.renewals:
-            self.renewals, self.renewed_at = store.renewals, self.io.now()
+            self.renewals = store.renewals
+            self.renewed_at = self.io.now()
         if server and (server.has_resigned or server.term != store.term or not self.paxos.is_leader):
             self.io.log(f"is no longer the server of term {server.term}")
             server.has_resigned = True
@@ -276,7 +277,8 @@ class Cached(GroupHost):
     # ---- status and observations
 
     def status(self) -> Status:
-        items, channel = self.cache.items, self.cache.channel
+        items = self.cache.items
+        channel = self.cache.channel
         paxos: Any = self.paxos.protocol.status() if self.paxos else {}
         serves = self.server is not None and self.server.is_serving
         known = channel.peer if channel and channel.peer != self.io.id else None

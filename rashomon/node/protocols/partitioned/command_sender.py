@@ -93,5 +93,6 @@ class CommandSender:
                 self._resend(command, known)
 
     def _resend(self, command: OutgoingCommand, replica: str) -> None:
-        command.target, command.sent_at = replica, self._io.now()
+        command.target = replica
+        command.sent_at = self._io.now()
         self._send(replica, command.message)

@@ -120,7 +120,8 @@ class ClientRequests:
 
     def on_map(self, message: Message) -> None:
         if message["version"] > self._version:
-            self._version, self._owners = message["version"], message["owners"]
+            self._version = message["version"]
+            self._owners = message["owners"]
             waiting, self._waiting = self._waiting, []
             for transaction in waiting:
                 self._start(transaction)

@@ -70,7 +70,8 @@ class PlannedClients(Clients):
             client.selector.select(node)
             self._clients.append(client)
             self._clients_by_node[node].append(client)
-        client.operation, client.on_completion = operation, on_completion
+        client.operation = operation
+        client.on_completion = on_completion
         self._tasks.start(client.name, client.run())
 
 

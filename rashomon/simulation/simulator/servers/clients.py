@@ -62,7 +62,8 @@ class ClientSession:
 
     def request(self, request: Mapping[str, Any], seconds: float, on_response: OnResponse) -> None:
         """Send a request. `on_response` is called once, in a later event, and at the latest after `seconds`."""
-        self._on_response, self._requests = on_response, self._requests + 1
+        self._on_response = on_response
+        self._requests = self._requests + 1
         self._unsent += json.dumps(request).encode() + b"\n"
         self._send()
         overrun = {"info": str(OperationError("TimeoutError", OVERRUN))}

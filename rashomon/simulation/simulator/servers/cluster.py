@@ -40,11 +40,14 @@ class ServerCluster(BaseCluster):
         super().__init__(site.world)
         self.host = host
         self.system = system
-        self.leader_role, self.roles = system.leader_role, system.roles
-        self.changes_members, self.recognizes_repetitions = system.changes_members, system.recognizes_repetitions
+        self.leader_role = system.leader_role
+        self.roles = system.roles
+        self.changes_members = system.changes_members
+        self.recognizes_repetitions = system.recognizes_repetitions
         self.functions_without_request_id = system.functions_without_request_id
         self.serving_replicas = tuple(filter(system.serves_clients, self.replicas))
-        self.program_clocks, self.real_disks = host.program_clocks, host.real_disks
+        self.program_clocks = host.program_clocks
+        self.real_disks = host.real_disks
         self._replicas = _ServerReplicas(host, system, self.replicas)
         self.ready_seconds = self._replicas.ready_seconds
         self.change_options = self._replicas.change_options

@@ -103,7 +103,8 @@ class ServerHost(Host):
         replica = self.replicas[name]
         self._disks.before_start_with(name, self._disks.by_replica[name])
         replica.incarnation += 1
-        replica.exit_code, replica.variables = None, _variables(programs)
+        replica.exit_code = None
+        replica.variables = _variables(programs)
         replica.log.start_incarnation(replica.incarnation)
         self._wake(replica)
         self._world.add_step("start", name, incarnation=replica.incarnation)

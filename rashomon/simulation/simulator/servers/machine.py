@@ -161,7 +161,8 @@ class ServerMachine:
             self.programs.remove(program)
             self.stop_count += process.stop_count
             process.kill()
-            program.process, program.exit_code = None, process.exit_code
+            program.process = None
+            program.exit_code = process.exit_code
             self.network.collect()
             self.wake()
 

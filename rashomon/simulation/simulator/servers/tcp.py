@@ -406,7 +406,8 @@ class TcpSocket(StreamSocket):
             self._abort()
             return
         self._peer._record(DELIVERED, position, data)
-        self._heard_ns, received = self._loop.now, self._received
+        self._heard_ns = self._loop.now
+        received = self._received
         self._early[position] = max(data, self._early.get(position, b""), key=len)
         while self._early and (first := min(self._early)) <= self._received:
             segment = self._early.pop(first)

@@ -38,7 +38,9 @@ class UdpSocket(DatagramSocket):
         self._bound_ip = address.ip
 
     def disconnect(self) -> None:
-        self.state, self.remote, self.local = SocketState.NEW, None, self.local._replace(ip=self._bound_ip)
+        self.state = SocketState.NEW
+        self.remote = None
+        self.local = self.local._replace(ip=self._bound_ip)
 
     def connect(self, address: SocketAddress) -> None:
         _, self.remote, self.local = self._stack.resolve(self, address)

@@ -167,7 +167,8 @@ def _waitid(call: SystemCall) -> WaitingResult:
     id_type, virtual_id, siginfo_address, options, usage_address, _ = call.arguments
     if int32(id_type) not in (_P_ALL, _P_PID, _P_PGID):
         return -errno.EINVAL
-    result, siginfo = 0, b""
+    result = 0
+    siginfo = b""
 
     def attempt() -> bool:
         nonlocal result, siginfo

@@ -63,7 +63,8 @@ def unsupported(call: SystemCall) -> None:
 
 
 def deny(call: SystemCall) -> int:
-    call.process.denied_call, call.process.denied_at_ns = call.number, call.program.clock.monotonic_ns
+    call.process.denied_call = call.number
+    call.process.denied_at_ns = call.program.clock.monotonic_ns
     return -errno.ENOSYS
 
 

@@ -374,7 +374,8 @@ class _Sweep:
         return bool(before)
 
     def _reset(self, configurations: Iterable[_Configuration]) -> None:
-        self._known, self._size = {}, 0
+        self._known = {}
+        self._size = 0
         for state, mask in configurations:
             self._add(state, mask)
 

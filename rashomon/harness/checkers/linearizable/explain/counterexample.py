@@ -170,7 +170,9 @@ class _ViolationSearch:
         """
         ends = sorted(operation.ended for operation in part if operation.ended is not None)
         good, bad = bisect_left(ends, explained + 1) - 1, len(ends) - 1
-        whole, look_right_before, attempt = part, True, result
+        whole = part
+        look_right_before = True
+        attempt = result
         while True:
             if attempt.failing_operation is not None:  # the operations that returned earlier are linearizable
                 good = max(good, bisect_left(ends, return_of(attempt.failing_operation)) - 1)
@@ -203,7 +205,8 @@ class _ViolationSearch:
         return [operation for operation in self.operations if operation.index in indexes]
 
     def _weaken(self, failing: HistoryOperation) -> None:
-        model, explainer = self.model, explainer_of(self.model)
+        model = self.model
+        explainer = explainer_of(self.model)
         unwritten = explainer.unwritten_values(failing, self.operations)
         if unwritten:  # the same read may be wrong in other elements too
             self.unwritten |= unwritten

@@ -97,7 +97,8 @@ def _unexplained(partition: KeyPartition) -> Finding:
     """Build a finding from the verdict alone, without calling the model again."""
     assert partition.result is not None
     failing = partition.result.failing_operation or partition.operations[-1]
-    explanation, shown = _without_proof(failing), [failing.as_json()]
+    explanation = _without_proof(failing)
+    shown = [failing.as_json()]
     return Finding(
         _CHECKER, explanation.anomaly, explanation.sentence, partition.key, shown, failing.return_ns, minimal=False
     )
@@ -203,7 +204,8 @@ def _evidence(view: Translation, proof: Proof) -> Iterable[HistoryOperation]:
 def _finding(
     key: str, view: Translation, counterexample: Counterexample, budget: Budget, final_reads: int | None
 ) -> Finding:
-    proof, failing = counterexample.proof, counterexample.failing_operation
+    proof = counterexample.proof
+    failing = counterexample.failing_operation
     explanation = _explain(view, proof, budget, final_reads) if proof.core else _without_proof(failing)
     if explanation.anomaly == "no order" and len(proof.all_writers) > len(proof.shown):
         proof = dataclasses.replace(proof, shown=proof.all_writers)

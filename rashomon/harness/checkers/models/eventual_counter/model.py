@@ -190,7 +190,8 @@ def _impossible_reads(
     operations: KeyOperations, assessment: KeyAssessment, budget: Budget
 ) -> Iterator[tuple[HistoryOperation, _Bounds]]:
     """Yield each read whose result is not the sum of any subset of the adds that had begun when the read returned."""
-    sums, unseen = _empty_sums(operations.updates), operations.updates[::-1]
+    sums = _empty_sums(operations.updates)
+    unseen = operations.updates[::-1]
     final_reads = set(operations.final.reads)
     for read in sorted(operations.reads, key=end_of):
         while unseen and unseen[-1].began < end_of(read):

@@ -92,7 +92,8 @@ class EventualSet(EventualModel):
 
     def _explain_missing(self, element: Element, final_reads: Sequence[HistoryOperation]) -> Finding:
         add, read = element.add, element.lacking_reads[0]
-        proof, value = element.proof_before(read) or add, show(add.value)
+        proof = element.proof_before(read) or add
+        value = show(add.value)
         node, *others = lacking = list(dict.fromkeys(map(node_of, element.lacking_reads)))
         count = len(set(map(node_of, final_reads)))
         lines = [

@@ -132,7 +132,8 @@ class ClientOrder:
                 self._assign(client, step)
 
     def _send(self, client: _Client, send: SendStep) -> None:
-        log, message = self._logs[send.key], canonical(send.message)
+        log = self._logs[send.key]
+        message = canonical(send.message)
         if send.offset is not None:
             entry: KnownEntry | None = KnownEntry(
                 send.key, send.offset, send.message, message, send.operation, is_sent=True
@@ -151,7 +152,8 @@ class ClientOrder:
             client.keys_sent_since_assigned.add(send.key)
 
     def _assign(self, client: _Client, assign: AssignStep) -> None:
-        operation, kept = assign.operation, client.position_by_key
+        operation = assign.operation
+        kept = client.position_by_key
         client.keys_sent_since_assigned = client.keys_sent_since_assigned.intersection(assign.keys)
         is_ok = operation.type == "ok"
         client.is_subscribed = operation.f == SUBSCRIBE or (client.is_subscribed and not is_ok)
@@ -178,7 +180,8 @@ class ClientOrder:
                 client.position_by_key[key] = Position(pairs[-1][0] + 1, poll.operation, is_after_poll=True)
 
     def _check_response(self, poll: PollStep, key: str, pairs: Pairs, position: Position | None) -> None:
-        log, offsets = self._logs[key], [offset for offset, _ in pairs]
+        log = self._logs[key]
+        offsets = [offset for offset, _ in pairs]
         for before, after in pairwise(offsets):
             if after <= before:
                 self._findings.poll_out_of_order(poll, key, before, after)

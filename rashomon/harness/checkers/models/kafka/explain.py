@@ -197,7 +197,8 @@ def _subject(holder: SendStep | KnownEntry) -> str:
 
 
 def _send(send: SendStep) -> _Fact:
-    operation, message = send.operation, _message(send.message)
+    operation = send.operation
+    message = _message(send.message)
     if operation.type == "fail":
         return operation, action(operation, f"failed to send {message}")
     offset = "" if send.offset is None or operation.type != "ok" else f" and was given offset {send.offset}"

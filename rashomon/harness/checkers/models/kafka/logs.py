@@ -56,7 +56,8 @@ class Logs:
 
     def add_sends(self, sends: Iterable[SendStep]) -> None:
         for send in sends:
-            log, message = self.by_key[send.key], canonical(send.message)
+            log = self.by_key[send.key]
+            message = canonical(send.message)
             if send.operation.type == "fail":
                 log.failed_send_by_message.setdefault(message, send)
             elif log.send_by_message.setdefault(message, send) is not send:
@@ -71,7 +72,8 @@ class Logs:
                     self._add_polled(key, offset, message, poll.operation)
 
     def _add_polled(self, key: str, offset: int, message: object, poll: HistoryOperation) -> None:
-        log, identity = self.by_key[key], canonical(message)
+        log = self.by_key[key]
+        identity = canonical(message)
         first = log.first_polled.get(identity)
         is_earliest = first is None or end_of(poll) < end_of(first.witness)
         if first is not None and first.offset == offset and not is_earliest:

@@ -41,7 +41,8 @@ def _whole_logs(steps: Iterable[Step]) -> dict[str, _WholeLog]:
     for step in steps:
         operation = step.operation
         if isinstance(step, PollStep) and operation.f == POLL_ALL and operation.type == "ok":
-            whole, pairs = whole_logs[operation.key], step.pairs_by_key.get(operation.key, ())
+            whole = whole_logs[operation.key]
+            pairs = step.pairs_by_key.get(operation.key, ())
             whole.messages.update(canonical(message) for _, message in pairs)
             if operation.value is None or len(pairs) < operation.value:
                 whole.last_by_replica[operation.replica] = step
@@ -93,7 +94,8 @@ class LostMessages:
         """Report the lost messages. Return the sends whose messages are missing, but may only be late."""
         undecided = []
         for send in budget.checking(self._sends):
-            key, message = send.key, canonical(send.message)
+            key = send.key
+            message = canonical(send.message)
             if message in self._whole_logs[key].messages:
                 continue
             if send.offset is not None and self._findings.is_taken_twice(key, send.offset):

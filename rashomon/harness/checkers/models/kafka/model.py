@@ -87,6 +87,7 @@ class KafkaChecker(RuleChecker):
     model = Kafka
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
-        model, begin = Kafka(), final_reads_begin(history)
+        model = Kafka()
+        begin = final_reads_begin(history)
         model.final_polls_are_complete = begin is None or not were_cut_short(history, begin)
         return check_run_by_rules(history, model, options.limits)

@@ -159,7 +159,9 @@ class _Appends:
             if get.result in (None, ""):
                 return get.result
             raise self._impossible_result(get)
-        end, later, last = len(whole), None, None
+        end = len(whole)
+        later = None
+        last = None
         while True:
             writer = self._writer_at(whole, end)
             if writer is None:
@@ -197,7 +199,8 @@ class _Appends:
             return self.writer_by_end
         end = len(self.split_prefix)
         if whole[:end] != self.split_prefix:
-            end, self.writer_by_end = 0, {}
+            end = 0
+            self.writer_by_end = {}
         while writer := self._writer_from(whole, end):
             end += len(writer.value)
             self.writer_by_end[end] = writer

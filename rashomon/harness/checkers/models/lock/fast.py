@@ -189,7 +189,8 @@ class _Lock:
 
     def _arrange(self, holds: Sequence[_Hold]) -> None:
         """Build `sequence` from these holds. If the lock is free at the end, append the first indeterminate acquire."""
-        self.sequence, self.owner_after = [], [None]
+        self.sequence = []
+        self.owner_after = [None]
         for hold in self.budget.checking(holds):
             self._append(hold.acquire, canonical(hold.acquire.value))
             if hold.release is not None:

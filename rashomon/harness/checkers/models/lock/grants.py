@@ -119,7 +119,8 @@ def find_grants(operations: Sequence[HistoryOperation]) -> dict[HistoryOperation
             if freed is not None:
                 grants[unknown] = Grant(unknown, freed, freed.began, freed, freed)
         for acquire in filter(is_granted, acquires):
-            release, expiry = possible.after(acquire.began), expiry_ns(acquire)
+            release = possible.after(acquire.began)
+            expiry = expiry_ns(acquire)
             if release is not None and expiry is not None and expiry <= release.call_ns:
                 release = None
             until = max(acquire.began, expiry_position(acquire) if release is None else release.began)

@@ -69,7 +69,8 @@ class LeaseRules:
     def _attribute_writes(self) -> Iterator[tuple[HistoryOperation, Grant]]:
         """Pair each completed write with its owner's latest grant, unless the owner may have got the lock again."""
         for owned in self._by_owner:
-            acquires, grant = SuffixMinimum(filter(may_be_granted, owned), end_of, begin_of), None
+            acquires = SuffixMinimum(filter(may_be_granted, owned), end_of, begin_of)
+            grant = None
             for operation in owned:
                 if is_granted(operation):
                     grant = self._grants[operation]
@@ -205,7 +206,8 @@ def _describe_end(grant: Grant) -> str:
     """Say why a grant lasted at least until `held_until`."""
     if grant.acquire.type == "info":
         return f"That request succeeded, because {fact(grant.witness)}"
-    lease, release = _describe_lease(grant), grant.first_release
+    lease = _describe_lease(grant)
+    release = grant.first_release
     if release is None:
         return lease or f"{who(grant.acquire)} never released the lock."
     return f"{lease}\n{who(release)} did not begin to release the lock until {called(release)}.".lstrip()

@@ -55,7 +55,8 @@ class LeasedLock(RuleModel, Lock):
         acquires = calls_of(record.operations, "acquire")
         counts = {"acquired": sum(map(is_granted, acquires)), "refused": sum(map(self.pure, acquires))}
         counts |= {"writes": 0, "writes_after_lease": 0, "writes_rejected": 0}
-        findings, anomalies = [], Counter[str]()
+        findings = []
+        anomalies = Counter[str]()
         for operations in operations_by_key(record).values():
             budget.check()
             rules = LeaseRules(operations)

@@ -57,7 +57,8 @@ class MailboxChecker(SinglePassChecker):
             _Listing(listing, {canonical(message): marked for message, marked in listing.result})
             for listing in history.ok("list")
         ]
-        sends, marks = history.ok("send"), history.possible("mark")
+        sends = history.ok("send")
+        marks = history.possible("mark")
         successful = [mark for mark in successes_of(marks) if mark.result is True]
         self.count("sent", len(sends))
         self.count("marked", len(successful))

@@ -56,7 +56,8 @@ class _QueuedValue(InsertedValue):
         return NEVER if self.put.ended is None else self.put.ended
 
     def remove_by(self, taker: HistoryOperation) -> None:
-        self.taker, self.inside_until = taker, taker.began
+        self.taker = taker
+        self.inside_until = taker.began
 
 
 _Occupied = list[tuple[float, float, _QueuedValue]]
@@ -109,7 +110,8 @@ class _Queue(ContainerHistory[_QueuedValue]):
         """
         by_call = sorted(self.dequeued, key=lambda value: value.put.began)
         by_return = sorted(self.dequeued, key=lambda value: value.inside_from)
-        index, latest = 0, None
+        index = 0
+        latest = None
         for later in by_call:
             while index < len(by_return) and by_return[index].inside_from < later.put.began:
                 if latest is None or by_return[index].inside_until > latest.inside_until:

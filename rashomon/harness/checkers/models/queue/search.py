@@ -212,7 +212,8 @@ class _QueueSearch:
         """
         enqueues, _, costs = configuration
         puts, first_enqueue = self.enqueues.next(enqueues)
-        enqueue_calls, last_enqueue = self.enqueues.calls, costs[0]
+        enqueue_calls = self.enqueues.calls
+        last_enqueue = costs[0]
         choices: list[_Choice] = []
         used = costs[2]
         if used < len(self.indeterminate_dequeues) and self.indeterminate_dequeues[used].began < first_dequeue:

@@ -324,7 +324,8 @@ class RegisterHistory:
         """Extend a proof with the writes of all values that its operations saw, and with evidence that indeterminate
         writes took effect.
         """
-        pending, kept = list(operations), set[HistoryOperation]()
+        pending = list(operations)
+        kept = set[HistoryOperation]()
         while pending:
             operation = pending.pop()
             if operation in kept:

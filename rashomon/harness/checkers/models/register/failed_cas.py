@@ -332,7 +332,9 @@ class _FailedCasSweep:
         events: list[_Event] = []
         number = count()
         # Bind the methods once, because each attribute access creates a new object.
-        may_begin, deadline, successor = self._on_may_begin, self._on_deadline, self._on_successor
+        may_begin = self._on_may_begin
+        deadline = self._on_deadline
+        successor = self._on_successor
         for chain in self.history.budget.checking(self.history.chains):
             if chain.head.writer is not None:
                 events.append((chain.head.begins_after + 1, 0, next(number), may_begin, chain))

@@ -108,7 +108,9 @@ class _LateSchedule:
     def _make_possible(self, failed: FailedCas) -> bool:
         """Repair the schedule so that another cluster begins before the failed cas returns. Returns False if none can."""
         self._budget.check()
-        cluster, gap, begins = failed.cluster, failed.returned, self._begins
+        cluster = failed.cluster
+        gap = failed.returned
+        begins = self._begins
         chain = cluster.chain
         assert chain is not None
         index = bisect_left(self._slots, (begins[chain.head], chain.is_forward, chain.number))
@@ -176,7 +178,8 @@ class _LateSchedule:
 
 def _latest_slots(history: RegisterHistory) -> list[_Slot]:
     """Return the slots of all chains in order, with each chain beginning as late as possible."""
-    forward, begins = history.forward, [chain.first_return for chain in history.forward]
+    forward = history.forward
+    begins = [chain.first_return for chain in history.forward]
     slots: list[_Slot] = []
     for chain in history.chains:
         gap = chain.first_return

@@ -551,7 +551,8 @@ class _Explainer:
         def came_after(value: Hashable) -> bool | None:
             chain: list[tuple[Hashable, HistoryOperation]] = []
             while value not in known:
-                writers, only = self._writers_in_history(value), self._only_writer(value)
+                writers = self._writers_in_history(value)
+                only = self._only_writer(value)
                 if all(precedes(operation, writer) for operation in writers):
                     known[value] = False if writers or value == self.initial else None
                 elif only is not None and only.f == "cas":

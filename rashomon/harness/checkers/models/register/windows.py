@@ -95,7 +95,8 @@ def _cuts(
     """The latest return among the operations that only saw the value `held`."""
     other_return = -1
     """The latest return among the earlier operations that wrote a value, or saw a value other than `held`."""
-    blocked_until, next_obstacle = -1.0, 0
+    blocked_until = -1.0
+    next_obstacle = 0
     for operation in operations:
         if operation.ended is None:
             continue
@@ -117,7 +118,8 @@ def _cuts(
         writer_return = operation.ended if writes else -1
         if not writes:
             agreeing_return = max(agreeing_return, operation.ended)
-        held, last_call = value, operation.began
+        held = value
+        last_call = operation.began
     return cuts
 
 

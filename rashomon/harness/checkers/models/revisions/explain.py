@@ -217,7 +217,8 @@ def _agree(first: HistoryOperation, second: HistoryOperation, key: str, others: 
 
 
 def _anomaly(violation: Violation, key: str, first: HistoryOperation, second: HistoryOperation) -> Anomaly:
-    history, final_reads = violation.history, violation.final_reads
+    history = violation.history
+    final_reads = violation.final_reads
     if second.f == "txn" and second.result[0]:
         return "cas on a stale value"
     changed = revision_of(first) if is_change(first) else _seen(first, key)[1]

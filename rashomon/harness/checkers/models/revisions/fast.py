@@ -216,7 +216,8 @@ class _ObservedRevisions:
     def compare_times(self) -> None:
         """Find revisions that contradict real-time order, and missing revisions that no operation can have created."""
         calls = sorted(operation.began for operation in self.indeterminate)
-        missing, last = 0, self.model.first_revision
+        missing = 0
+        last = self.model.first_revision
         for operation, revision, first in zip(
             self.budget.checking(self.order), self.revisions, self.first_returns, strict=True
         ):
@@ -273,7 +274,8 @@ class _ObservedRevisions:
         readers: dict[tuple[str, Hashable], list[HistoryOperation]] = defaultdict(list)
         for revision, reading in sorted(self.readings.items()):
             key_and_value = reading.key, reading.value
-            writers, reader = self.writers.get(key_and_value, []), reading.shown_by
+            writers = self.writers.get(key_and_value, [])
+            reader = reading.shown_by
             readers[key_and_value].append(reader)
             first = self.first_return(revision)
             if not writers or writers[0].began > end_of(reader):
@@ -389,7 +391,8 @@ class _Comparison:
         if call > end_of(operation):
             self._contradict("no operation can have put or deleted the key", known.seen_by, operation)
             return
-        index, missing = len(self._taken), revision
+        index = len(self._taken)
+        missing = revision
         while index and self._taken[index - 1][0] >= missing > known.seen_at:
             index -= 1
             missing = self._taken[index][0] - 1
@@ -498,7 +501,8 @@ class _Matching:
         """Return None if the indeterminate change may have created the revision, and otherwise the operations that rule
         that out.
         """
-        history, value = self._history, written(operation)
+        history = self._history
+        value = written(operation)
         reading = history.readings.get(revision)
         if reading is not None and (
             reading.key != operation.key or value is None or reading.value not in (_ANY, value)

@@ -160,7 +160,8 @@ class Revisions(Model):
                     f"the change should have been revision {lowest}{' or later' if self.gaps else ''}, not {revision}"
                 )
             lowest = highest = revision
-        changes, distance = list(state.changes), state.distance + 1
+        changes = list(state.changes)
+        distance = state.distance + 1
         index = next((index for index, change in enumerate(changes) if change.key == key), None)
         if index is not None:
             overwritten = changes.pop(index)

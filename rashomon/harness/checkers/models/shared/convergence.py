@@ -108,7 +108,8 @@ def _find_final_reads(
     operations: Sequence[HistoryOperation], f: str, record: PairedOperations, are_marked: bool
 ) -> FinalReads:
     if are_marked:
-        attempts, were_quiet = [read for read in calls_of(operations, f) if read.is_final], True
+        attempts = [read for read in calls_of(operations, f) if read.is_final]
+        were_quiet = True
     else:
         attempts, were_quiet = _unmarked_final_reads(operations, f, record.has_times)
     successes = successes_of(attempts)

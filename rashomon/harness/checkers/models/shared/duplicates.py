@@ -122,7 +122,8 @@ class _TakerMatching:
         self.with_unknown = with_unknown
         fast = algorithms_of(model).fast
         assert fast is not None
-        self.decide, self.linearize = fast.decide, fast.linearize
+        self.decide = fast.decide
+        self.linearize = fast.linearize
         self.is_queue = model.is_fifo
         self.put = model.put
         self.end = 1 + last_position(operations)

@@ -89,7 +89,8 @@ class ContainerHistory(Generic[_Value]):
                 deadline, evidence = min(reasons, key=itemgetter(0))
                 due.append((deadline, value.put.began, value, evidence))
         due.sort(key=itemgetter(0, 1))
-        takes, assigned = self.indeterminate_takes, {}
+        takes = self.indeterminate_takes
+        assigned = {}
         proof: set[HistoryOperation] = set()
         for ordinal, (deadline, _, value, evidence) in enumerate(due):
             proof.update(evidence, [value.put])

@@ -279,7 +279,8 @@ class _MinTree:
         return indexes
 
     def _remove(self, index: int) -> None:
-        tree, node = self.tree, index + self.size
+        tree = self.tree
+        node = index + self.size
         tree[node] = math.inf
         while node > 1:
             minimum = min(tree[node], tree[node ^ 1])

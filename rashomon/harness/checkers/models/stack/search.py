@@ -161,7 +161,8 @@ class _StackSearch:
             position, top, [index for index in by_return if self.completed.operations[index].f == "pop"], deadline
         )
         for index in by_return:
-            operation, value = self.completed.operations[index], self.values[index]
+            operation = self.completed.operations[index]
+            value = self.values[index]
             after = self.completed.without(frontier, index), used
             if operation.f == "push":
                 self._push(position, top, value, operation, after)

@@ -48,7 +48,8 @@ MIN_SAMPLES = 20
 
 def assess_messages(run: ObservedRun, limit: RequiredLimit) -> Assessment:
     """Check the number of messages between servers per operation."""
-    counts, operations = message_counts(run.harness_events), count_operations(run.history).total
+    counts = message_counts(run.harness_events)
+    operations = count_operations(run.history).total
     if counts is None:
         return Assessment("unknown", "messages are counted only for the system `maelstrom`: remove this limit")
     if (figures := counts.per_operation(operations)) is None:
@@ -116,7 +117,8 @@ def assess_latency(run: ObservedRun, limit: RequiredLimit) -> Assessment:
     if len(calls) < MIN_SAMPLES:
         return _too_few(f"{len(calls)} {noun}s succeeded or timed out", MIN_SAMPLES)
     calls.sort(key=lambda call: call.duration)
-    at_percentile, limit_ns = calls[_rank(len(calls))], round(limit.value * 1e6)
+    at_percentile = calls[_rank(len(calls))]
+    limit_ns = round(limit.value * 1e6)
     measured = round(at_percentile.duration / 1e6, 3)
     latency = f"p95 latency of {noun}s was {distinguish(measured, limit.value)} ms"
     if at_percentile.duration <= limit_ns:

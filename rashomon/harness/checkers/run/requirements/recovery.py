@@ -30,7 +30,9 @@ def assess_recovery(run: ObservedRun) -> Assessment:
         return Assessment("unknown", run.no_fault)
     if event is None:
         return Assessment("unknown", "the run has no final reads, because it is a scenario, ended early, or stalled")
-    replicas, since, time = list(event["replicas"]), int(event["since"]), int(event["time"])
+    replicas = list(event["replicas"])
+    since = int(event["since"])
+    time = int(event["time"])
     calls = list(read_calls(run.history, run.options, with_final_reads=True))
     if not replicas:
         return _assess_responding(run, calls, event)

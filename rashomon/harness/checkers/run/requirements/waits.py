@@ -142,7 +142,8 @@ class _Waits:
 
     def _doubt(self, period: Downtime) -> str | None:
         """Return why the system may not be to blame for a period that exceeds the limit, or None."""
-        run, calls = self._run, self.index.waiting_calls(period)
+        run = self._run
+        calls = self.index.waiting_calls(period)
         proved = self.index.proved(period, run.options.clients_are_pinned, run.until)
         delayed = run.delays.within(period.begin, period.end)
         if run.delays.follows_freeze(period.begin, period.end) or proved - delayed <= self._limit_ns < proved + delayed:

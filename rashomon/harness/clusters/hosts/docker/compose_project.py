@@ -115,7 +115,9 @@ def name_volumes(key: str, service: Service, image: Mapping[str, Any], volumes: 
 
     An upgrade replaces the container, and only named volumes outlive it. `image` is the image's `Config`.
     """
-    mounts, anonymous, taken = [], [], set()
+    mounts = []
+    anonymous = []
+    taken = set()
     for volume in service["volumes"]:
         if isinstance(volume, str):
             source, target = volume.split(":")[:2] if ":" in volume else ("", volume)

@@ -48,7 +48,8 @@ def engine_address() -> EngineAddress:
     try:
         context = json.loads((directory / "contexts" / "meta" / identifier / "meta.json").read_bytes())
         endpoint = context["Endpoints"]["docker"]
-        host, is_verified = endpoint["Host"], not endpoint.get("SkipTLSVerify")
+        host = endpoint["Host"]
+        is_verified = not endpoint.get("SkipTLSVerify")
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
         raise ClusterError(f"there is no Docker context {name!r}: choose another with `docker context use`") from error
     certificates = directory / "contexts" / "tls" / identifier / "docker"

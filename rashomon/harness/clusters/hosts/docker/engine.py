@@ -268,7 +268,8 @@ class Engine:
 
     def succeeds(self, container: Container, command: Sequence[str], seconds: float) -> bool:
         """Return whether a command in a container exits with 0 in time. A command that takes longer keeps running."""
-        api, deadline = self._client.api, time.monotonic() + seconds
+        api = self._client.api
+        deadline = time.monotonic() + seconds
         with suppress(DockerException, requests.RequestException):  # the container may have stopped
             process = api.exec_create(container.id, list(command))["Id"]
             api.exec_start(process, detach=True)
@@ -396,7 +397,8 @@ class Engine:
         api = self._client.api
         with _as_cluster_error(f"the data of {container.part} could not be removed"):
             (entry,) = api.containers(all=True, size=True, filters={"id": container.id})
-            size, volumes = int(entry.get("SizeRw", 0)), []
+            size = int(entry.get("SizeRw", 0))
+            volumes = []
             for mount in entry["Mounts"]:
                 if mount["Type"] == "volume" and len(api.containers(all=True, filters={"volume": mount["Name"]})) == 1:
                     volumes.append(mount["Name"])
@@ -410,7 +412,8 @@ class Engine:
 
     def remove_project(self, project: str) -> int:
         """Kill and remove all containers, networks and volumes of a project. Returns the number of containers."""
-        api, ours = self._client.api, {"label": f"{PROJECT}={project}"}
+        api = self._client.api
+        ours = {"label": f"{PROJECT}={project}"}
         with _as_cluster_error(f"the containers of {project} could not be removed"):
             containers = [entry["Id"] for entry in api.containers(all=True, filters=ours)]
             remaining = containers
@@ -419,7 +422,8 @@ class Engine:
                     in_parallel(partial(api.remove_container, v=True, force=True), remaining)
                     break
                 except APIError:
-                    tried, remaining = remaining, [entry["Id"] for entry in api.containers(all=True, filters=ours)]
+                    tried = remaining
+                    remaining = [entry["Id"] for entry in api.containers(all=True, filters=ours)]
                     if len(remaining) == len(tried):
                         raise
             for network in api.networks(filters=ours):
@@ -434,7 +438,9 @@ def save_log(dated: bytes, file: Path) -> list[tuple[int, int]]:
 
     Returns a pair for each line: its Unix time in nanoseconds, and the size of the file up to the end of that line.
     """
-    times, written, size = [], 0, 0
+    times = []
+    written = 0
+    size = 0
     with file.open("wb") as log:
         for line in dated.splitlines(keepends=True):
             date, _, text = line.partition(b" ")
@@ -452,7 +458,8 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
     config = raw["Config"]
     labels = config["Labels"]
     bindings: Mapping[str, Any] = raw["HostConfig"]["PortBindings"] or {}
-    state, check = raw["State"], config.get("Healthcheck") or {}
+    state = raw["State"]
+    check = config.get("Healthcheck") or {}
     form, *command = check.get("Test") or ["NONE"]
     first_check_ns = check.get("StartPeriod", 0) + (check.get("Interval") or _DEFAULT_CHECK_INTERVAL_NS)
     variables = dict(entry.partition("=")[::2] for entry in config["Env"] or ())

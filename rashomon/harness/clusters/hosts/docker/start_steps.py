@@ -73,7 +73,8 @@ def _inline_files(name: str, service: Service, file: ComposeFile) -> Iterator[tu
             if service.get("read_only"):
                 raise ClusterError(f"{what} cannot be written, because the service is `read_only`: use `file`")
             entry = tarfile.TarInfo(posixpath.join(directory, use.get("target") or use["source"]).lstrip("/"))
-            content, mode = text.encode("utf-8", "surrogateescape"), use.get("mode", _DEFAULT_MODE)
+            content = text.encode("utf-8", "surrogateescape")
+            mode = use.get("mode", _DEFAULT_MODE)
             entry.size, entry.mtime, entry.mode = len(content), int(time.time()), _parse_mode(mode)
             if not all(str(use.get(key, 0)).isdecimal() for key in ("uid", "gid")):
                 raise ClusterError(f"the `uid` and `gid` in {what} must be numbers")

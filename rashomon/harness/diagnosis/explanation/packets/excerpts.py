@@ -100,7 +100,8 @@ class Excerpts:
         return self._clean(data[:_CONTEXT].decode("latin-1"), _MAX_RESPONSE_LENGTH, is_for_client) if is_text else ""
 
     def _around(self, sighting: Sighting, tracer: str, first: int) -> str:
-        data, segment = sighting.segment.stream.data, sighting.segment
+        data = sighting.segment.stream.data
+        segment = sighting.segment
         first = max(first, sighting.start - _CONTEXT)
         last = min(segment.end, sighting.end + _CONTEXT)
         before = bytes(data[first : sighting.start])
@@ -124,7 +125,8 @@ class Excerpts:
 
         def replace(match: re.Match[str]) -> str:
             nonlocal follows_secret_name, is_trusted
-            word, is_secret = match[0], follows_secret_name
+            word = match[0]
+            is_secret = follows_secret_name
             if _LENGTH.fullmatch(word):  # Redis sends a length between a command and its argument
                 return word
             name = word.strip('\\"=: ').lower()
