@@ -13,7 +13,7 @@ from typing import Any, Literal, get_args
 
 from pydantic import ValidationError
 
-from rashomon.harness.api.machine import public_errors, require_abilities, using_machine
+from rashomon.harness.api.machine import require_abilities, using_machine
 from rashomon.harness.campaign.case_names import matching_cases, without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign, parse_campaign, reject_ignored_overrides
 from rashomon.harness.campaign.locate import builtin_campaigns, find_campaign, is_campaign_file
@@ -28,6 +28,7 @@ from rashomon.harness.runs.campaign_junit import record_load_error, starting
 from rashomon.harness.runs.campaign_results import CampaignResults
 from rashomon.harness.runs.client_check import CheckedClients, ClientCheck, ClientVerdict
 from rashomon.harness.runs.harness_log import only_to_files
+from rashomon.harness.runs.run import public_errors
 from rashomon.harness.sources import importable
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.yaml_document import DocumentError, explain

@@ -13,7 +13,6 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.api.campaigns import make_overrides, parse_mapping
 from rashomon.harness.api.cluster_activities import BackgroundWorkload, ClusterFault, require_number
 from rashomon.harness.api.cluster_client import ClusterClient
-from rashomon.harness.api.machine import public_errors
 from rashomon.harness.api.session import ClusterSession, wait_for
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.extension_rules import workload_rules
@@ -21,6 +20,7 @@ from rashomon.harness.clusters.capabilities import assuming_namespaces
 from rashomon.harness.errors import BadInput
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign_results import CampaignResults
+from rashomon.harness.runs.run import public_errors
 from rashomon.harness.sources import importable
 from rashomon.harness.spec.run import NemesisSpec, RunSpec
 

@@ -15,14 +15,14 @@ from contextlib import ExitStack, contextmanager
 
 from pydantic import ValidationError
 
-from rashomon.faults.cluster import ClusterError, NetworkError
+from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import ClusterKind
 from rashomon.harness.api.cleanup_guard import cleanup_guard
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_fit, check_scenario
 from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.clusters.records import waiting_lock
-from rashomon.harness.errors import MissingAbility, RunFailed
+from rashomon.harness.errors import MissingAbility
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.compose.system import ComposeSystem
@@ -69,9 +69,7 @@ def _require_docker(cases: Sequence[RunSpec], systems: Sequence[System]) -> None
 def _require_namespaces(case: RunSpec, system: System) -> None:
     from rashomon.harness.clusters.networks import wire_process  # unavailable on Windows, which can only simulate
 
-    if system.network_namespaces == "unused" or system.needs_docker:
-        return
-    if wire_process.why_no_namespaces() is None:
+    if system.network_namespaces == "unused" or system.needs_docker or wire_process.why_no_namespaces() is None:
         return
     try:  # the case was validated under the assumption that the machine allows namespaces
         check_fit(case, system, 0, 0)
@@ -101,15 +99,3 @@ def using_machine(kind: ClusterKind) -> Iterator[None]:
                 _log.info("%s", sentence)
             stack.enter_context(cleanup_guard())
         yield
-
-
-@contextmanager
-def public_errors() -> Iterator[None]:
-    """Convert the internal errors of clusters and of the operating system into `RunFailed`."""
-    try:
-        yield
-    except (ClusterError, NetworkError) as error:
-        raise RunFailed(str(error)) from error
-    except OSError as error:
-        path = f" ({error.filename})" if error.filename else ""
-        raise RunFailed(f"operating system error: {error.strerror or error}{path}") from error

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from rashomon.harness.api.campaigns import check_clients, run_error
-from rashomon.harness.api.machine import public_errors, require_abilities, using_machine
+from rashomon.harness.api.machine import require_abilities, using_machine
 from rashomon.harness.engine.interactive import InteractivePhases, WorkEnded
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.report import ensure_index, write_index
@@ -19,7 +19,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.client_check import ClientCheck
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.harness_log import only_to_files
-from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.runs.run import NoProgress, public_errors, run
 from rashomon.harness.sources import importable
 from rashomon.harness.spec.run import RunSpec
 

@@ -8,14 +8,12 @@ nor killed with them. In a Compose project, each intercepted service has its own
 |---|---|
 | server        | the event loop, and the requests of the harness |
 | disks         | chooses the writes and syncs that reach the server, and fails or delays them |
-| undo_log      | follows the changes and syncs of a replica's files, for power loss and `sync-fails` |
+| undo_log      | follows the changes and syncs of a replica's files and directory entries, for power loss and `sync-fails` |
 | undo_file     | keeps the durable content of one file |
-| entry_log     | follows the creations, renames and deletes that no sync has covered |
 | points        | counts a replica's crash points, and holds it at one of them |
 | files         | finds the file that a call changes |
-| clocks        | chooses the clock calls that reach the server, and handles them |
+| clocks        | chooses the clock calls that reach the server, handles them, and holds the threads that wait for a deadline |
 | replica       | the clock offsets of one replica, and their measurement |
-| waits         | the threads that wait for a deadline on a shifted clock |
 | process       | replaces the clock functions of one process, with the vDSO code of `simulation/virtual_time/` |
 | notifications | receives and completes system calls |
 | machine_code  | the functions that replace those of the vDSO |

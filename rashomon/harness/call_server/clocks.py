@@ -1,11 +1,22 @@
-"""The clock calls that reach the call server: the seccomp filter that selects them, and their handlers."""
+"""The clock calls that reach the call server: the seccomp filter that selects them, and their handlers.
+
+A thread can wait for an absolute deadline on a shifted clock. The kernel would compare such a deadline with the true
+time, so with a clock that is a minute ahead, every timed wait of Java or Python would last a minute longer. The server
+cannot change the arguments of a call, and must not change the program's own copy of the deadline. It therefore holds
+the call until the deadline.
+
+A held futex wait misses FUTEX_WAKE, so the server polls the futex word. The call fails with EAGAIN once the word has changed,
+exactly as if the thread had been preempted just before the call. Every correct use of a futex allows for that.
+"""
 
 from __future__ import annotations
 
+import errno
 import os
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from rashomon.harness import linux
@@ -19,10 +30,9 @@ from rashomon.harness.call_server.machine_code import (
 from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.call_server.process import INACCESSIBLE, ProcessClocks, process_id
 from rashomon.harness.call_server.replica import ReplicaOffsets
-from rashomon.harness.call_server.waits import HeldFutexWait, HeldSleep
 from rashomon.harness.linux import MICROSECOND, SECOND
 from rashomon.harness.linux.seccomp import ArgumentTest
-from rashomon.harness.linux.tracing import TraceeMemory
+from rashomon.harness.linux.tracing import BadAddress, TraceeMemory
 from rashomon.harness.linux.x86_64 import Syscall
 
 _ARCH_SET_FS = 0x1002
@@ -39,8 +49,60 @@ TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
     Syscall.ARCH_PRCTL: [ArgumentTest(0, _ARCH_SET_FS)],
 }
 
+POLL_SECONDS = 0.001
+
+
+@dataclass
+class HeldSleep:
+    """A call of clock_nanosleep. Like the waits that are in the kernel, it keeps its length if the clock jumps meanwhile."""
+
+    call: SuspendedCall
+    until_ns: int
+    """The deadline on the server's monotonic clock."""
+
+    def result(self, now_ns: int) -> int | None:
+        """Return the result of the call, or None if the thread has to keep waiting."""
+        return 0 if now_ns >= self.until_ns else None
+
+    def close(self) -> None:
+        """Release the resources of a wait that has ended."""
+
+
+@dataclass
+class HeldFutexWait(HeldSleep):
+    """A call of futex with FUTEX_WAIT_BITSET."""
+
+    memory: TraceeMemory
+
+    def result(self, now_ns: int) -> int | None:
+        address, _, expected = self.call.arguments[:3]
+        try:
+            if self.memory.unpack("I", address)[0] != expected & 0xFFFFFFFF:
+                return -errno.EAGAIN
+        except BadAddress:
+            return -errno.EFAULT
+        return -errno.ETIMEDOUT if now_ns >= self.until_ns else None
+
+    def close(self) -> None:
+        self.memory.close()
+
+
 CallOutcome = int | HeldSleep | None
 """The result of a call, a wait that the server has to hold, or None if the kernel should execute the call unchanged."""
+
+
+def finish_due(waits: list[HeldSleep]) -> list[HeldSleep]:
+    """Complete the waits that are over, and return those that remain."""
+    remaining = []
+    now_ns = time.monotonic_ns()
+    for wait in waits:
+        if (result := wait.result(now_ns)) is not None:
+            wait.call.finish(result)
+        elif wait.call.is_pending():
+            remaining.append(wait)
+            continue
+        wait.close()
+    return remaining
 
 
 def handle(call: SuspendedCall, replica: ReplicaOffsets) -> CallOutcome:

@@ -43,7 +43,6 @@ from rashomon.harness.call_server.notifications import RESTART, RESTART_OR_FAIL,
 from rashomon.harness.call_server.points import PointWatch
 from rashomon.harness.call_server.replica import ReplicaOffsets
 from rashomon.harness.call_server.undo_file import identity_of
-from rashomon.harness.call_server.waits import POLL_SECONDS, HeldSleep, finish_due
 from rashomon.harness.linux.seccomp import build_notifying_filter
 
 _MAX_REQUEST_BYTES = 1 << 17
@@ -74,7 +73,7 @@ class CallServer:
         self._watches: dict[str, PointWatch] = {}
         self._logs: dict[str, undo_log.UndoLog] = {}
         self._starts_by_descriptor: dict[int, tuple[FilterListener, str, int]] = {}
-        self._waits: list[HeldSleep] = []
+        self._waits: list[clocks.HeldSleep] = []
         self._rechecks: list[tuple[float, str]] = []
         self._defers_signals = False
         self._next_signal_poll = 0.0
@@ -86,7 +85,7 @@ class CallServer:
         next_tick = 0.0
         requests = self._requests.fileno()
         while self._has_harness or self._starts_by_descriptor:
-            for descriptor, events in self._poller.poll(POLL_SECONDS * 1000 if self._may_have_timers else None):
+            for descriptor, events in self._poller.poll(clocks.POLL_SECONDS * 1000 if self._may_have_timers else None):
                 if descriptor == requests:
                     self._serve_request()
                     self._may_have_timers = self._has_timers()
@@ -95,11 +94,11 @@ class CallServer:
                 elif events & select.POLLHUP:
                     self._forget_start(descriptor)
             if self._may_have_timers and (now := time.monotonic()) >= next_tick:
-                next_tick = now + POLL_SECONDS
+                next_tick = now + clocks.POLL_SECONDS
                 self._tick(now)
 
     def _tick(self, now: float) -> None:
-        self._waits = finish_due(self._waits)
+        self._waits = clocks.finish_due(self._waits)
         for disk in self._disks.values():
             disk.finish_due()
         while self._rechecks and self._rechecks[0][0] <= now:
@@ -146,7 +145,7 @@ class CallServer:
         elif isinstance(outcome, int):
             call.finish(outcome)
         else:
-            self._waits += finish_due([outcome])
+            self._waits += clocks.finish_due([outcome])
 
     def _serve_file_call(self, replica: str, call: SuspendedCall) -> None:
         disk = self._disks[replica]

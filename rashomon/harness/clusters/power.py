@@ -265,7 +265,7 @@ def leave_part(descriptor: int, left: PartialFile) -> int:
     return written_size - left.start
 
 
-# Undoes the creations, renames and deletes that `call_server/entry_log.py` has recorded.
+# Undoes the creations, renames and deletes that `call_server/undo_log.py` has recorded.
 #
 # The latest change is undone first, so each step leaves a state that the replica's directories really had. If a change cannot
 # be undone, it and all earlier changes stay, as after a commit of the journal. The paths lead through the replica's own

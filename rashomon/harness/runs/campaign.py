@@ -51,6 +51,10 @@ class CampaignRunner:
         """Sentences about the seeds of `until_violation` that were set aside."""
         self._seeds_tried: list[RunResult] = []
 
+    @property
+    def _directory(self) -> Path:
+        return campaign_directory(self.results, self.cases[0].campaign)
+
     def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
         """Run a case, which is at position `number` counted from 1. Return its result or error, and its directory."""
         return run_quietly(case, self.results, self.interrupt, client_bug=self.client_bugs.get(case.system.name))
@@ -76,7 +80,7 @@ class CampaignRunner:
     def run(self) -> None:
         """Run the cases in order, or let `schedule` run them."""
         check_results_writable(self.results)
-        ensure_index(campaign_directory(self.results, self.cases[0].campaign))
+        ensure_index(self._directory)
         self.show_start()
         (self.schedule or CampaignRunner._run_in_order)(self)
         self._add_check_violations()
@@ -123,7 +127,7 @@ class CampaignRunner:
                 self.show_check_violation(violation)
                 result = replace(violation.result, case=f"{CHECK_CASE}: {violation.result.case}")
                 self.runs.append(result)
-                record_errors(campaign_directory(self.results, self.cases[0].campaign), [case_of_run(result)])
+                record_errors(self._directory, [case_of_run(result)])
 
     def _representative(self, last: RunResult, seeds: Sequence[RunSpec]) -> RunResult:
         """Return the run that stands for the seeds of `until_violation`, none of which has ended the search."""
@@ -140,7 +144,7 @@ class CampaignRunner:
 
     def write_overview(self) -> Path:
         """Write the campaign's index page, and return its path."""
-        return write_index(campaign_directory(self.results, self.cases[0].campaign))
+        return write_index(self._directory)
 
 
 def result_of(case: RunSpec, outcome: RunResult | RashomonError, directory: Path) -> RunResult:

@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from itertools import chain
 from pathlib import Path
+from typing import Any
 
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.faults.services import targets_of
@@ -57,17 +58,19 @@ from rashomon.harness.extensions import (
     workload_extension,
 )
 from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import Event, HistoryWriter, harness_event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.scenes import SCENE_SECONDS, SCENES
-from rashomon.harness.invariants.recorded_actions import check_recorded_actions
+from rashomon.harness.history.trace import MAX_STEPS, Step
+from rashomon.harness.invariants.recorded_actions import action_lines, check_recorded_actions
+from rashomon.harness.report.trace_file import SENT_MESSAGES_FILE
 from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.formation import Formation
 from rashomon.harness.runs.kept_data import keeps_data, save_data
 from rashomon.harness.runs.meaning_probe import find_misunderstanding
 from rashomon.harness.runs.product_version import product_versions
 from rashomon.harness.runs.results import RunRecord, saved_statuses
-from rashomon.harness.runs.sent_messages import write_sent_messages
 from rashomon.harness.runs.violation_watch import ViolationDisplay, ViolationWatch
 from rashomon.harness.scenes.levels import OVERTIME_FACTOR, required_levels
 from rashomon.harness.scenes.search import find_venue, search_levels
@@ -170,7 +173,7 @@ class RealRun:
                 if checks_invariants:
                     self._check_recorded_actions(history, until_ns)
                 if spec.scenario is not None:
-                    write_sent_messages(spec, self.directory, history.began_ns)
+                    _write_sent_messages(spec, self.directory, history.began_ns)
                 save_data(cluster, self.record)
         for note in cluster.host.shutdown_notes:
             self.record.note(note)
@@ -488,3 +491,35 @@ def play_scenes(spec: RunSpec, cluster: RealCluster, directory: Path, interrupt:
     for proof in (proof for report in reports for proof in report.proofs):
         (directory / proof.file_name).write_text(proof.script, "utf-8")
     return [harness_event(SCENES, report.sentence, report=asdict(report)) for report in reports]
+
+
+def _write_sent_messages(spec: RunSpec, directory: Path, began_ns: int) -> None:
+    """Write `messages.jsonl`, unless an action log is missing or incomplete, or there are too many messages.
+
+    A scenario's story shows these messages. The file has the `send`, `state` and `log` steps of a trace (see
+    `rashomon.harness.history.trace`), with times on the history's clock. Real replicas record neither their background
+    messages, nor whether a message arrived.
+
+    `began_ns` is the time on the monotonic clock at which the history's clock was 0.
+    """
+    steps: list[Step] = []
+    for replica in spec.replica_names:
+        path = directory / "logs" / f"{replica}.acts.jsonl"
+        if not path.exists():
+            return
+        for time_ns, _, line in action_lines(replica, path):
+            if "end" in line or len(steps) > MAX_STEPS:
+                return
+            steps += ({"time": time_ns - began_ns, "replica": replica, **step} for step in _steps_of_action(line))
+    steps.sort(key=lambda step: step["time"])
+    write_atomically(directory / SENT_MESSAGES_FILE, "".join(f"{json.dumps(step)}\n" for step in steps))
+
+
+def _steps_of_action(line: dict[str, Any]) -> Iterator[Step]:
+    if "state" in line:
+        yield {"what": "state", **line["state"]}
+    if "log" in line:
+        yield {"what": "log", "text": line["log"]}
+    for kind, peer, message, _ in line.get("acts", ()):
+        if kind == "send":
+            yield {"what": "send", "peer": peer, "key": "", "message": message}

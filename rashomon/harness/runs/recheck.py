@@ -48,6 +48,8 @@ def check_run(
 
     Raises `BadInput` if the history is malformed, or is not in a run directory.
     """
+    directory = history.parent
+    spec_file = directory / "run.yaml"
     events: Sequence[Event]
     try:
         events = read_history(history)
@@ -55,21 +57,20 @@ def check_run(
         raise BadInput(str(error)) from error
     if problems := validate(events):
         raise BadInput(f"{history}: the history is malformed: {problems[0]}")
-    reject_shortened_history(history.parent, events)
-    spec, format, missing, predates_recovery_evidence = read_spec_of_any_format(history.parent)
+    reject_shortened_history(directory, events)
+    spec, format, missing, predates_recovery_evidence = read_spec_of_any_format(directory)
     if format == 1:
         events = list(map(translate_event, events))
     if missing and format > 1:
         raise BadInput(
-            f"{history.parent / 'run.yaml'}: {missing[0]!r} is missing, so the file was truncated or edited: name a model with "
-            "--model"
+            f"{spec_file}: {missing[0]!r} is missing, so the file was truncated or edited: name a model with --model"
         )
-    _import_code(spec, history.parent, trust)
+    _import_code(spec, directory, trust)
     try:
         checkers = make_checkers(spec)
         options = check_options(spec, limits)
     except UnknownName as error:
-        raise BadInput(f"{history.parent / 'run.yaml'}: {error}") from error
+        raise BadInput(f"{spec_file}: {error}") from error
     if predates_recovery_evidence:
         options = replace(options, verifies_recovery=False)
     linearizable = Linearizable(linearization, verdict_only)
@@ -77,10 +78,10 @@ def check_run(
     if consistency is not None:
         checkers = [Consistency(consistency), *(checker for checker in checkers if isinstance(checker, ClientErrors))]
     acceptance = KnownFindings(
-        spec, events, partial(saved_statuses, history.parent), partial(_with_stored_causes, history.parent)
+        spec, events, partial(saved_statuses, directory), partial(_with_stored_causes, directory)
     )
     checks = acceptance.check(checkers, options)
-    results = _with_circumstances(checks, stored_circumstances(history.parent))
+    results = _with_circumstances(checks, stored_circumstances(directory))
     results += [CheckResult("accept", "valid", sentence) for sentence in summarize_accepted(acceptance.accepted())]
     if missing:
         results[0].statistics["warning"] = (

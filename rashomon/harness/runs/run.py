@@ -146,6 +146,18 @@ def run_quietly(
         return error, directory
 
 
+@contextmanager
+def public_errors() -> Iterator[None]:
+    """Convert the internal errors of clusters and of the operating system into `RunFailed`."""
+    try:
+        yield
+    except (ClusterError, NetworkError) as error:
+        raise RunFailed(str(error)) from error
+    except OSError as error:
+        path = f" ({error.filename})" if error.filename else ""
+        raise RunFailed(f"operating system error: {error.strerror or error}{path}") from error
+
+
 @dataclass
 class _Run:
     """Executes one run. Instead of raising errors, `execute` stores the first error in `failure`."""
@@ -197,18 +209,12 @@ class _Run:
         `failure`.
         """
         try:
-            yield
+            with public_errors():
+                yield
         except RashomonError as error:
             self._fail(error)
         except UnknownName as error:
             self._fail(BadInput(str(error)))
-        except (ClusterError, NetworkError) as error:
-            failure = RunFailed(str(error))
-            failure.__cause__ = error
-            self._fail(failure)
-        except OSError as error:
-            path = f" ({error.filename})" if error.filename else ""
-            self._fail(RunFailed(f"operating system error: {error.strerror or error}{path}"))
         except Exception as error:
             _log.exception("the run failed")
             log = self.directory / "harness.log"

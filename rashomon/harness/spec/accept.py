@@ -89,7 +89,7 @@ class AcceptEntry(Spec):
 
     @model_validator(mode="after")
     def _has_one_subject(self) -> AcceptEntry:
-        keys = {key for key, value in self if value is not None} - {"reason"}
+        keys = self._without_unset_keys().keys() - {"reason"}
         subjects = [key for key in keys if key in _COMPANION_BY_SUBJECT]
         if len(subjects) != 1:
             names = ", ".join(f"`{key}`" for key in _COMPANION_BY_SUBJECT)

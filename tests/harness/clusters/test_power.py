@@ -13,7 +13,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.call_server.waits import POLL_SECONDS
+from rashomon.harness.call_server.clocks import POLL_SECONDS
 from rashomon.harness.clusters.call_connection import temporary_call_server
 from rashomon.harness.clusters.disks.survey import Loss, ValueSearch
 from rashomon.harness.linux import thread_state
