@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from rashomon.analysis.analysis import Analysis
-from rashomon.analysis.tested_system import NamedFile
+from rashomon.analysis.tested_system import NamedFile, hide_credentials
 from rashomon.harness.explore.real.saved_runs import KEPT_RUNS, find_run
 from rashomon.harness.files import reject_links
 from rashomon.harness.report.run_directory import is_run_directory
@@ -51,4 +51,5 @@ def _copy_run(run: Path, copy: Path, files: Sequence[NamedFile]) -> None:
             if file.shareable and not (target := staged / "system" / file.name).exists():
                 target.parent.mkdir(parents=True, exist_ok=True)
                 copy_without_secrets(file.shareable, target)
+                hide_credentials(file, target)
         staged.rename(copy)

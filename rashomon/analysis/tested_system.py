@@ -118,10 +118,25 @@ def _shown_or_withheld(name: str, path: Path, content: str, description: str) ->
     return NamedFile(name, why_withheld=_MAY_HOLD_CREDENTIAL)
 
 
-def _shown_line(name: str, line: str, description: str) -> str:
-    values = _without_syntax(name, line)
-    if _HINT.search(values) and HIDDEN not in line:
+def hide_credentials(file: NamedFile, path: Path) -> None:
+    """Hide in the copy of a configuration file the settings that the analysis hides, and drop comments like them."""
+    if file.why_withheld == _IS_FINDING or not CONFIGURATION.fullmatch(path.suffix):
+        return
+    text = _COMMENT.sub(lambda comment: "" if _HINT.search(comment[0]) else comment[0], path.read_text("utf-8"))
+    path.write_text("".join(f"{_without_credential(path.name, line)}\n" for line in text.splitlines()), "utf-8")
+
+
+def _without_credential(name: str, line: str) -> str:
+    """Hide the value in a line of the configuration file `name`, if a word of that line suggests a credential."""
+    if _HINT.search(_without_syntax(name, line)) and HIDDEN not in line:
         return _SETTING.sub(rf"\1{HIDDEN}", line)
+    return line
+
+
+def _shown_line(name: str, line: str, description: str) -> str:
+    if (hidden := _without_credential(name, line)) != line:
+        return hidden
+    values = _without_syntax(name, line)
     numbered = [word for word in _NUMBERED_WORD.findall(values) if word not in description]
     unusual = [word for word in _WORD.findall(values) if _is_unusual(word) and word.strip(punctuation)]
     for word in (*numbered, *unusual):

@@ -94,6 +94,14 @@ def test_the_copy_has_the_set_up_without_secrets_and_loads_anywhere(staged, tmp_
     assert {case.system.name for case in load_campaign(system / "finding-1.yaml")} == {str(description)}
 
 
+def test_the_copy_hides_the_settings_that_the_page_hides(staged, tmp_path):
+    (tmp_path / "store.conf").write_text("port 8001  # of clients\n# login bob tulip\nlogin ann sesame\n")
+    run = staged.add_stale_read()
+    write(staged.search, staged.directory)
+    copy = staged.directory / "runs" / run.name / "system/store.conf"
+    assert copy.read_text() == "port 8001  # of clients\nlogin ***\n"
+
+
 @pytest.mark.parametrize("password", ["secret", "swordfish"])
 def test_replication_settings_are_shown_without_their_password(staged, tmp_path, password):
     (tmp_path / "store.conf").write_text(f"rootpw {password}\n{SYNCREPL % password}\n")
