@@ -47,6 +47,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--skip-slow-files", action="store_true", help="do not import files without unit or smoke tests")
     parser.addoption("--part", type=int, choices=range(parts.PARTS), help="import only this part of the test files")
     parser.addoption("--sample", metavar="COMMIT", help="of the long tests, run those that CI runs for this commit")
+    shares = range(1, long_sample.SHARES + 1)
+    parser.addoption("--share", type=int, choices=shares, metavar="N", help="of the long tests, run this share")
     parser.addoption("--missing-requirements", metavar="FILE", type=Path, help="append what the skipped tests need")
 
 
@@ -67,9 +69,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
 def pytest_sessionstart(session: pytest.Session) -> None:
     """Say how to repeat the selection and the order. A report header would be omitted with `--quiet`."""
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
-    if (commit := session.config.option.sample) is not None:
-        share = f"share {long_sample.share_of(commit) + 1} of {long_sample.SHARES}"
-        reporter.write_line(f"long tests: {share}; to repeat: make test-sample COMMIT={commit}")
+    if number := long_sample.share_number(session.config):
+        reporter.write_line(f"long tests: share {number} of {long_sample.SHARES}; to repeat: .ci/run --share {number}")
     if SHUFFLE_SEED:
         reporter.write_line(f"the tests are shuffled; to repeat their order: RASHOMON_SHUFFLE={SHUFFLE_SEED}")
 
@@ -90,9 +91,9 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if config.option.part is not None:  # `pytest_ignore_collect` does not see the files that the command line names
         items[:] = [item for item in items if parts.part_of(item.path) == config.option.part]
-    if config.option.sample is not None:
+    if number := long_sample.share_number(config):
         long_tests = {item for item in items if item.get_closest_marker("long")}
-        chosen = long_sample.choose(long_tests, long_sample.share_of(config.option.sample))
+        chosen = long_sample.choose(long_tests, number - 1)
         keep_only(config, items, ({*items} - long_tests) | chosen)
     if config.option.phase:
         keep_only(config, items, {item for item in items if phases.phase_of(item) in config.option.phase})

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from tests.support.long_sample import SHARES, choose, share_of
+from tests.support.passed_shares import git, missing, record
 
 
 @dataclass(eq=False)
@@ -67,3 +68,25 @@ def test_the_commit_chooses_the_share():
     assert share_of("3fa85f6") == share_of("3fa85f6457174562b3fc2c963f66afa6c0ffee12")
     with pytest.raises(pytest.UsageError, match="needs a commit hash, not 'main'"):
         share_of("main")
+
+
+def test_a_share_counts_until_the_package_changes(tmp_path):
+    def commit(name):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+        git(tmp_path, "add", "--all")
+        git(
+            tmp_path, "-c", "user.name=test", "-c", "user.email=test@localhost", "commit", "-m", name
+        ).check_returncode()
+
+    git(tmp_path, "init")
+    commit(".ci/shares")
+    commit("rashomon/one.py")
+    assert record(tmp_path, range(2, SHARES + 1))
+    commit("README.md")
+    assert missing(tmp_path) == [1]
+    (tmp_path / "rashomon/two.py").touch()
+    assert not record(tmp_path, [1])
+    commit("rashomon/two.py")
+    assert record(tmp_path, [1])
+    assert missing(tmp_path) == list(range(2, SHARES + 1))

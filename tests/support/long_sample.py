@@ -1,7 +1,7 @@
 """Chooses the part of the long tier that CI runs for a commit.
 
-The cases of each test file are dealt out to `SHARES` shares, and the hash of the commit chooses a share. The choice for a file
-does not depend on other files, so it is the same however many of them are collected.
+The cases of each test file are dealt out to `SHARES` shares. The hash of the commit chooses a share, unless `--share` names it.
+The choice for a file does not depend on other files, so it is the same however many of them are collected.
 """
 
 from __future__ import annotations
@@ -21,6 +21,11 @@ def share_of(commit: str) -> int:
         return int(commit[:7], 16) % SHARES
     except ValueError:
         raise pytest.UsageError(f"--sample needs a commit hash, not {commit!r}: try `git rev-parse HEAD`") from None
+
+
+def share_number(config: pytest.Config) -> int | None:
+    """Return the share that the options select, counting from 1. Return None if they select the whole tier."""
+    return config.option.share if config.option.sample is None else share_of(config.option.sample) + 1
 
 
 def choose(items: Iterable[pytest.Item], share: int) -> set[pytest.Item]:
