@@ -44,23 +44,18 @@ nav:
       - how-to/write-a-scenario.md
       - how-to/debug-a-failed-run.md
       - how-to/measure-failover.md
-      - how-to/accept-known-findings.md
-      - how-to/use-in-ci.md
-      - how-to/use-with-pytest.md
-      - how-to/learn-from-examples.md
-      - how-to/test-a-service.md
-      - how-to/explore-a-real-system.md
+      - how-to/describe-a-service.md
       - how-to/write-a-client.md
       - how-to/test-a-database.md
-      - how-to/test-a-lock.md
+      - how-to/test-crash-recovery.md
+      - how-to/search.md
+      - how-to/accept-known-findings.md
+      - how-to/use-in-ci.md
       - how-to/test-a-flask-store.md
-      - how-to/test-a-compose-project.md
       - how-to/use-the-runner.md
       - how-to/find-races-in-a-recording.md
       - how-to/find-races.md
       - how-to/test-a-maelstrom-program.md
-      - how-to/test-crash-recovery.md
-      - how-to/crash-at-every-step.md
       - how-to/check-a-history.md
       - how-to/explore.md
       - how-to/shrink-and-replay.md

@@ -198,7 +198,14 @@ def has_examples(page: Path) -> bool:
 
 
 # tests/cli/end_to_end/ runs the tutorial. The other pages need Docker or a database; end-to-end tests use their example files.
-NOT_RUN_HERE = ("tutorial/*", "test-a-*.md", "write-a-client.md")
+NOT_RUN_HERE = (
+    "tutorial/*",
+    "test-a-*.md",
+    "describe-a-service.md",
+    "how-to/search.md",
+    "test-crash-recovery.md",
+    "write-a-client.md",
+)
 EXAMPLE_PAGES = [page for page in MANUAL if has_examples(page) and not any(map(page.match, NOT_RUN_HERE))]
 
 

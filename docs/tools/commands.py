@@ -26,7 +26,7 @@ _GUIDES = {
     "convert": "reference/history-formats.md#convert-between-formats",
     "heal": "how-to/inject-faults-by-hand.md#heal",
     "selftest": "how-to/write-a-protocol.md#run-the-self-test",
-    "explore": "how-to/explore-a-real-system.md",
+    "explore": "how-to/search.md",
     "shrink": "how-to/shrink-and-replay.md",
     "replay": "how-to/shrink-and-replay.md#replay-a-run",
     "check-client": "how-to/write-a-client.md#check-the-client",

@@ -1,4 +1,9 @@
-"""Counts the crash points that a replica reaches, and holds the replica at those that the harness has selected."""
+"""Counts the crash points that a replica reaches, and holds the replica at those that the harness has selected.
+
+While a call is held, all later changes of that replica's files wait too, but its other threads and its network keep running.
+That exposes a server that acknowledges a write before storing it. There is no point within a write, and none for a write
+through a mapping, a change of a file's mode, owner or times, or the `ioctl` that clones a file.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Follows the calls with which a replica changes and syncs its files. `clusters/power.py` rolls the files back."""
+"""Follows the calls with which a replica changes and syncs its files. `clusters/power.py` rolls the files back.
+
+The server keeps in memory the old content of each unsynced page, and a copy of each file with a writable shared mapping. A sync
+of a mapped file reads all of it. Each file with unsynced data needs two descriptors of the hard limit, `ulimit -Hn`.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,17 @@ It then undoes the unsynced creations, renames and deletes. With `PartialWrites`
 only append to it can keep a part of them. The fault `sync-fails` discards only the writes whose sync failed.
 
 The interceptor of a container imports this module, so it uses only the standard library.
+
+Differences from a real power loss:
+
+- Changes of a file's mode, owner or extended attributes are not undone.
+- Only an append can be partly written. A file with an unsynced overwrite, also of preallocated space, returns to its last sync.
+  `zeros` can occur on ext4, `torn` on ext4 and XFS, and `hole` also on btrfs, with their default mount options.
+- Unsynced data is lost whatever its age, whereas Linux writes most data back after about 30 seconds.
+- A write with `O_DIRECT` waits in the disk's cache until the replica syncs any file. `sync_file_range` makes nothing durable.
+- A file counts as synced when the replica starts, when another program changes it, or when its timestamp is set forward.
+- A file is not rolled back if it was written outside the replica's directory and then moved in, cannot be read, or was changed
+  through a mapping that `mprotect` made writable. A volume to which another running service can write is skipped.
 """
 
 from __future__ import annotations

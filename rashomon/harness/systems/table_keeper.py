@@ -3,6 +3,9 @@
 A separate process, the keeper, does both. It drops the table when the harness asks it to, or when its standard input
 is closed because the harness was killed. It runs in its own session, so Ctrl-C does not reach it. The login is sent
 over its standard input, and appears in neither its command line nor its environment.
+
+If a publication of PostgreSQL would include the table, the table is `UNLOGGED`, because subscribers stop at a table that they
+lack. Its rows then do not survive a crash of the server, so a violation in such a run is `unknown`.
 """
 
 from __future__ import annotations

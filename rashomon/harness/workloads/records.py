@@ -51,7 +51,7 @@ class RecordsWorkload(EventualWorkload):
     A description needs the `http` operations `create` and `list`, which need no `{key}`, or a client class with the methods
     `create(key, value)` and `list(key)`. A value is a string such as `r3-17`. The application receives it with a suffix that
     identifies the run, so records that predate the run are ignored. An application without a list can
-    [read each record back](../how-to/test-a-service.md#log-in-and-read-records-back) instead, with `read_back(key, id)`.
+    [read each record back](../how-to/describe-a-service.md#log-in-and-read-records-back) instead, with `read_back(key, id)`.
     """
 
     name = "records"

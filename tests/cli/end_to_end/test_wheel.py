@@ -108,6 +108,13 @@ def test_a_builtin_campaign_runs_by_its_name_next_to_packages_called_like_our_di
     assert "somebody else" in run(site, tmp_path, "-c", "import node; print(node.OWNER, node.__file__)").stdout
 
 
+RUN_OURS = """\
+import rashomon
+
+results = rashomon.run("ours.yaml", seed=7)
+results.assert_as_expected()
+print(results.runs[0].verdict, results.runs[0].findings, results.runs[0].report)
+"""
 OURS = """
 systems: store.yaml
 replicas: 2
@@ -129,10 +136,8 @@ def test_the_plugin_and_the_api_fail_on_a_broken_service_and_pass_on_the_fixed_o
     (tmp_path / "store.py").write_text(program)
     (tmp_path / "store.yaml").write_text(STORE_DESCRIPTION.replace("python3", sys.executable))
     (tmp_path / "ours.yaml").write_text(OURS)
-    (tmp_path / "test_faults.py").write_text(example("how-to/use-with-pytest.md", "test_faults.py"))
-    (tmp_path / "run_ours.py").write_text(
-        example("how-to/use-with-pytest.md", "run_ours.py").replace(', only="raft"', "")
-    )
+    (tmp_path / "test_faults.py").write_text(example("how-to/use-in-ci.md", "test_faults.py"))
+    (tmp_path / "run_ours.py").write_text(RUN_OURS)
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     checked_clients.mark_passed(str(tmp_path / "store.yaml"))  # other tests perform this long check
 

@@ -11,15 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import ROOT, sql_store
+from tests.support import sql_store
+from tests.support.manual import example
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
-MANUAL = (ROOT / "docs/how-to/learn-from-examples.md").read_text()
-BLOCKS = re.findall(r"```text\n(.*?)```", MANUAL, re.DOTALL)
-WITH_PSQL = next(block for block in BLOCKS if "setup:  psql" in block)
+WITH_PSQL = example("how-to/describe-a-service.md", "psql-examples.txt")
 WITH_CURL = re.sub(r"psql .* -c", "curl localhost:8000/sql -d", WITH_PSQL)
 ONLY_CREATE = re.sub(r"write:.*\n", "", WITH_CURL)
 
@@ -80,7 +79,7 @@ def test_a_standby_of_postgresql_serves_stale_reads(trial):
     programs = max(Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None)
     if programs is None or os.getuid():
         pytest.skip("needs PostgreSQL: Debian's package, and root to run it as its user")
-    start = next(block for block in BLOCKS if "pg_basebackup" in block)
+    start = example("how-to/test-a-database.md", "start.txt")
     (trial.place / "start.txt").write_text(start.replace("/usr/lib/postgresql/15/bin", str(programs.parent)))
     code, output = init(trial, WITH_PSQL, "start.txt", "--command", str(programs.with_name("psql")))
     assert code == 0 and "left out" not in output, output

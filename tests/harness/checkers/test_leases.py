@@ -10,7 +10,13 @@ from inline_snapshot import snapshot
 from rashomon import check
 from rashomon.harness.errors import BadInput
 from tests.support.lease_reference import Call, as_events
-from tests.support.manual import example
+
+STALE_WRITE = """\
+{"process": 0, "f": "acquire", "value": {"owner": "a", "lease_seconds": 2}, "result": true, "call": 0.1, "return": 0.2}
+{"process": 1, "f": "acquire", "value": {"owner": "b", "lease_seconds": 2}, "result": true, "call": 3.1, "return": 3.2}
+{"process": 1, "f": "write", "value": "b", "result": true, "call": 3.3, "return": 3.4}
+{"process": 0, "f": "write", "value": "a", "result": true, "call": 4.1, "return": 4.2}
+"""
 
 
 def test_a_second_holder_is_allowed_only_after_the_lease():
@@ -27,8 +33,8 @@ p0 had not released the lock.\
 
 
 def test_a_former_holder_must_not_overwrite_its_successor(tmp_path):
-    path, text = tmp_path / "leases.jsonl", example("how-to/test-a-lock.md", "leases.jsonl")
-    path.write_text(text)
+    path = tmp_path / "leases.jsonl"
+    path.write_text(STALE_WRITE)
     (finding,) = check(path).findings
     assert finding.sentence == snapshot("""\
 A former holder's write was accepted after its successor's.
@@ -38,7 +44,7 @@ p1 acquired the lock between 3.100 s and 3.200 s.
 The resource accepted p1's write at 3.300 s, and then p0's write at 4.100 s.
 The lock has no fencing tokens to prevent this.\
 """)
-    *rows, late = map(json.loads, text.splitlines())
+    *rows, late = map(json.loads, STALE_WRITE.splitlines())
     assert check([*rows, {**late, "result": False}]).verdict == "valid"
 
 

@@ -421,11 +421,22 @@ def served() -> Iterator[int]:
 
 
 def test_the_requests_of_the_manual_are_a_description(tmp_path: Path, secret: pytest.MonkeyPatch) -> None:
-    description = example("how-to/test-a-service.md", "api.yaml")
+    description = example("how-to/describe-a-service.md", "api.yaml")
     (tmp_path / "mine.yaml").write_text(description)
     (tmp_path / "campaign.yaml").write_text("systems: [{mine.yaml: {mode: stale}}]\n")
     (case,) = load_campaign(tmp_path / "campaign.yaml")
     assert case.workload.options["cas"] > 0
+
+
+@pytest.mark.parametrize(("title", "workload"), [("bodies.yaml", "register"), ("orders.yaml", "records")])
+def test_the_other_descriptions_of_the_manual_get_their_workloads(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, title: str, workload: str
+) -> None:
+    monkeypatch.setenv("ADMIN_PASSWORD", "correct-horse")
+    (tmp_path / title).write_text(example("how-to/describe-a-service.md", title))
+    (tmp_path / "campaign.yaml").write_text(f"systems: {title}\n")
+    (case,) = load_campaign(tmp_path / "campaign.yaml")
+    assert case.workload.name == workload
 
 
 def wait_until_closed(client: HttpOperations) -> None:

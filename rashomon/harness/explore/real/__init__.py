@@ -13,7 +13,7 @@ The first line of each module says what it does.
 The path of a search:
 
 A search can afford only a few dozen runs, so it follows a plan. `schedule.py` has its priorities and shares, and
-`tests/harness/explore/orders/` shows the resulting order. docs/how-to/explore-a-real-system.md describes what a user
+`tests/harness/explore/orders/` shows the resulting order. docs/how-to/search.md describes what a user
 can set.
 
 1. In an application, the search first injects a fault at each step of one request. If the likeliest step does not

@@ -19,7 +19,7 @@ The first two steps let `rashomon init` recognize the database in a Compose file
 7. Add a Compose file to `tests/cli/test_init_databases.py`, and the faults that the database survives to `TOLERATED` in
    `tests/harness/systems/end_to_end/test_external_systems.py`. Run `scripts/update-snapshots tests/cli`, because the
    help of `init` lists the clients.
-8. Name the database in `docs/how-to/test-a-compose-project.md` and `docs/how-to/test-a-database.md`.
+8. Name the database in `docs/how-to/test-a-database.md`.
 """
 
 from __future__ import annotations

@@ -90,7 +90,7 @@ class HttpDescription(DescriptionPart):
     learned: bool = Field(
         default=False,
         description="Whether `init` has learned the operations. A response that an operation with `acknowledged` does not "
-        "list is then [read in both ways](../how-to/learn-from-examples.md#responses-of-a-new-form). Their paths and bodies "
+        "list is then [read in both ways](../how-to/describe-a-service.md#unlisted-responses). Their paths and bodies "
         "can have environment variables, and `{request_number}`, a numeric request ID. A `role` with `acknowledged` and "
         "without a result returns whether it was acknowledged.",
     )

@@ -69,7 +69,7 @@ def image() -> Iterator[None]:
 def trial(tmp_path: Path, image: None) -> Iterator[Trial]:
     """The manual's description of etcd, and a compose file."""
     require_networks()
-    description = example("how-to/test-a-compose-project.md", "etcd.yaml")
+    description = example("how-to/describe-a-service.md", "etcd.yaml")
     (tmp_path / "etcd.yaml").write_text(description, "utf-8")
     shutil.copy(DOCS.parent / "systems" / "etcd_client.py", tmp_path)
     services = "".join(SERVICE.replace("%d", str(number)) for number in (1, 2, 3)) + "    links: ['etcd1:first']\n"

@@ -1,4 +1,12 @@
-"""The rules for one lock with leases. Each rule yields its violations, with the operations that prove them."""
+"""The rules for one lock with leases. Each rule yields its violations, with the operations that prove them.
+
+A client certainly holds the lock from the return of its `acquire` until it calls `release`, or until its lease ends. The lease
+counts from the call of `acquire`, less 1% and 2 ms for inexact clocks. The rules have these limits:
+
+- A lock that expires late, or never, is no violation, and renewals are not modeled.
+- A refusal is accepted whenever an operation with an unknown outcome may have left the lock occupied.
+- A grant that arrives after its own lease has ended cannot always be ordered, so a wrong token in it may go unnoticed.
+"""
 
 from __future__ import annotations
 
